@@ -116,8 +116,8 @@ async def _owners_context(now: AccountReplicas) -> dict[str, Any]:
 async def _statement_context(now: AccountReplicas, dates: DatesForm, cursor: str | None) -> dict[str, Any]:
     """The template context of an account's statement.
 
-    ``may_improve`` is true if something is missing because a cluster or the database does not answer. The
-    page then reloads the statement after a while.
+    Its key ``may_improve`` is true if something is missing because a cluster or the database does not answer.
+    The page then reloads the statement after a while.
     """
     context = {"account": now.account, "now": now, "dates": dates, "lines_shown": BULK_LINES_SHOWN}
     if not dates.is_valid():
@@ -156,9 +156,10 @@ def _digest(current_state: AccountReplicas) -> str:
 
 
 async def _missed_changes(now: AccountReplicas, version: int | None) -> list[tuple[KeptTransaction, int]]:
-    """The latest stored transactions that a replica at ``version`` has not applied, with their amounts.
+    """The account's latest transactions that a replica at ``version`` has not applied, with their amounts.
 
-    They are not taken from the statement, so that they are also shown while the cluster has no majority.
+    They are read from the site's database. The account's statement is not used, because it is unavailable
+    while the cluster has no majority.
     """
     if version is None or version >= (now.version or 0):
         return []

@@ -59,10 +59,10 @@ async def write_until_stored(write: Callable[[], Awaitable[Any]]) -> None:
 
 
 async def carry_out_decision[T](work: Coroutine[Any, Any, T], run_id: str) -> T:
-    """Run ``work``, which stores a decision and then acts on it, and return its result.
+    """Run ``work``, which stores a user's decision and then acts on it, and return its result.
 
-    If ``work`` takes longer than :data:`CONFIRM_TIMEOUT_S`, this function raises, and ``work`` continues in
-    the background. The problem then names ``run_id``, under which the result can be looked up.
+    If ``work`` takes longer than :data:`CONFIRM_TIMEOUT_S`, it continues in the background, and this function
+    raises a Problem. The Problem includes ``run_id``, so that the user can look up the result.
     """
     task = start(work)
     if not await ends_in_time(task):

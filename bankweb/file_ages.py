@@ -8,7 +8,10 @@ from pathlib import Path
 from typing import Final
 
 SKEW_S: Final = 60.0
-"""A file server's clock may be so far ahead."""
+"""How far in the future a file may be dated, and still count as new.
+
+This allows for a file server whose clock is ahead. A later date means that the clock has been set back.
+"""
 
 
 def own_files(folder: Path, pattern: str) -> list[Path]:

@@ -109,9 +109,9 @@ def _is_api_call_with_token(scope: Scope) -> bool:
 
 
 def reverse_under_prefix() -> None:
-    """Have ``reverse`` begin every address with ``BANK_PREFIX``, exactly as that is written.
+    """Patch Django's ``reverse``, so that every URL begins with ``BANK_PREFIX`` exactly as it is configured.
 
-    Django encodes the prefix in its own way, and forgets it in ``asyncio.to_thread``.
+    Django would percent-encode the prefix differently, and leave it out in code run by ``asyncio.to_thread``.
     """
 
     def reverse(resolver: URLResolver, view: Any, _prefix: str, /, *args: Any, **kwargs: Any) -> str:

@@ -1,8 +1,9 @@
-"""The entry in JupyterLab's launcher.
+"""Starts the bank from JupyterLab's launcher.
 
-``jupyter-server-proxy`` finds :func:`server` through an entry point of the package, and runs this module
-at the first click. Other users of the machine can read command lines, reach every port, and take a port that
-is free. So the token travels only in a header, through a Unix socket in a private folder.
+``jupyter-server-proxy`` finds :func:`server` through an entry point of the package, and runs this module at
+the first click. Other users of the machine could steal the bank's token from a command line, or by listening
+on the site's TCP port before the site does. So the proxy sends the token only in a header, through a Unix
+socket in a private folder.
 """
 
 import os
@@ -18,7 +19,7 @@ from consensus.supervisor.folder import DataFolder
 from consensus.supervisor.process_lifetime import die_with_parent
 
 NAME: Final = "paxos-bank"
-"""The name of the entry point, and so the last part of the prefix."""
+"""The name under which ``jupyter-server-proxy`` knows the bank. It is the end of the site's URL prefix."""
 START_TIMEOUT_S: Final = 180.0
 """How long JupyterLab waits for the bank to start.
 
@@ -50,8 +51,8 @@ def _data_folder() -> DataFolder:
 def _sign_in_header() -> dict[str, str]:
     """The header with the bank's token, which the proxy adds to every request to sign the user in.
 
-    It is not ``Authorization``. A request with that header needs no CSRF token, so any website could send
-    forms in the user's name.
+    The header is ``Bank-Sign-In`` rather than ``Authorization``, which would exempt a request from the CSRF
+    check. Since the proxy adds it to all requests, any website could then send forms in the user's name.
     """
     token = os.environ.get("PAXOS_BANK_TOKEN") or _data_folder().secret("token")
     return {"Bank-Sign-In": token.replace("{", "{{").replace("}", "}}")}

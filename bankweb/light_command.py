@@ -24,7 +24,10 @@ DJANGO_OPTIONS: Final = frozenset(
 
 
 class LightCommand(BaseCommand):
-    """A command that implements :meth:`run`, or Django's ``handle``."""
+    """The base class of management commands that start without loading Django's settings and apps.
+
+    A subclass implements :meth:`run`, or Django's ``handle``.
+    """
 
     requires_system_checks: ClassVar[list[str]] = []
     suppressed_base_arguments = set(DJANGO_OPTIONS)  # noqa: RUF012
@@ -60,7 +63,7 @@ class LightCommand(BaseCommand):
 
 
 def default_data_folder() -> Path:
-    """The folder that ``settings.BANK_DATA`` would name and create."""
+    """The data folder, found without loading Django's settings, since loading them would create it."""
     return Path(os.environ.get(DATA_VARIABLE) or project.folder() / "var").resolve()
 
 

@@ -36,7 +36,7 @@ from bankweb.rest.body_limit import exceeded_limit
 type Handler = Callable[[HttpRequest], Awaitable[HttpResponse]]
 
 COMPRESSED_BYTES_MIN: Final = 1_400
-"""A smaller body fits one packet anyway."""
+"""The size of the smallest response body that is compressed. A smaller body fits one packet anyway."""
 INLINE_BYTES_MAX: Final = 20_000
 """A larger body is compressed in a thread, because it would hold up the event loop for too long."""
 _TEXT_TYPE: Final = re.compile(r"text/|json|openapi|yaml|\+xml")
@@ -152,7 +152,10 @@ class StaticFiles(WhiteNoiseMiddleware):
         markcoroutinefunction(self)
 
     def add_files(self, root: str, prefix: str | None = None) -> None:
-        """Ignore the copies in ``STATIC_ROOT``, which may be stale. Django's finders locate the originals."""
+        """Do nothing. WhiteNoise would index the copies in ``STATIC_ROOT`` here, which may be stale.
+
+        The original files are served instead, which Django's finders locate.
+        """
 
     async def __call__(self, request: HttpRequest) -> HttpResponse:
         static_file = self.files.get(request.path_info)
@@ -181,10 +184,10 @@ def _read_file(static_file: StaticFile, method: str | None, headers: dict[str, A
 
 
 def _wants_gzip(request: HttpRequest) -> bool:
-    """Whether to answer with the gzipped file.
+    """Whether to answer a request for a static file with the gzipped file.
 
-    A byte range always refers to the uncompressed file. So a client that resumes the download of a gzipped
-    file gets the whole file again.
+    A request for a byte range gets that range of the uncompressed file. The exception is one with
+    ``If-Range``, which may be resuming a gzipped download: it gets the whole gzipped file again.
     """
     wants_plain_range = "HTTP_RANGE" in request.META and "HTTP_IF_RANGE" not in request.META
     accepts_gzip = re_accepts_gzip.search(request.META.get("HTTP_ACCEPT_ENCODING", ""))
@@ -197,7 +200,7 @@ def _compress(source: bytes) -> bytes:
 
 
 def _gzipped_file(request: HttpRequest, response: HttpResponse) -> HttpResponse:
-    """Compress the whole file in ``response``. Its bytes are then different ones, so it gets another ETag."""
+    """Gzip the static file in ``response``, and give it an ETag that differs from the uncompressed file's."""
     content = _compress(response.content)
     response.content = b"" if request.method == "HEAD" else content
     response["Content-Encoding"] = "gzip"

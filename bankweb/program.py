@@ -31,9 +31,9 @@ HELP_GROUPS: Final = {
 
 
 def data_folder(arguments: list[str]) -> str:
-    """The value of ``--data-dir``, or "".
+    """The value of ``--data-dir`` in ``arguments``, or "".
 
-    Django's settings get it through the environment, and create secrets in that folder.
+    It is needed before the command is loaded, because Django's settings create secrets in that folder.
     """
     parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
     parser.add_argument("--data-dir", nargs="?", default="")

@@ -58,7 +58,7 @@ LINGER_BYTES: Final = 128 << 20
 It is large, because browsers send the whole body before they read the response.
 """
 LINGER_ANONYMOUS_BYTES: Final = 1 << 20
-"""Replaces :data:`LINGER_BYTES` for a client that has not signed in."""
+"""The most bytes of a refused body that are read and discarded, if the client has not signed in."""
 
 
 class BoundedRequest(http_protocol.WebRequest):
@@ -152,7 +152,10 @@ class BoundedRequest(http_protocol.WebRequest):
         self.transport.resumeProducing()
 
     def _refuse_body(self, limit: int, linger_bytes: int) -> None:
-        """Refuse the rest of the body, and let the application answer without it."""
+        """Stop accepting a request's body, and pass the request to the application without it.
+
+        ``limit`` is the exceeded limit. Up to ``linger_bytes`` more bytes are read and discarded.
+        """
         self._is_refused = True
         self.requestHeaders.removeHeader(b"expect")  # there will be no "100 Continue"
         self.requestHeaders.setRawHeaders(CUT_HEADER, [b"%d" % limit])
@@ -229,7 +232,10 @@ class Channel(http.HTTPChannel):
         return super().getHost()  # a system call
 
     def setTimeout(self, period: int | None) -> int | None:
-        """Keep the idle timer running, where Twisted would cancel it and start a new one for each request."""
+        """Set the idle timeout. None only suspends its effect, and leaves the timer running.
+
+        Twisted would cancel the timer and create a new one for each request, which costs time.
+        """
         self._may_time_out = period is not None
         return super().setTimeout(period) if self._may_time_out else self.timeOut
 
@@ -253,7 +259,8 @@ class Channel(http.HTTPChannel):
     def writeSequence(self, iovec: Iterable[bytes]) -> None:
         """Write a piece of a streamed response through Twisted's buffer.
 
-        A stream must fill that buffer, since only then does it wait and let other tasks run.
+        The sending task waits, and so lets other tasks run, only when that buffer is full. So streams must
+        not bypass it.
         """
         head, self._unsent_head = self._unsent_head, b""
         super().writeSequence([head, *iovec])
@@ -298,7 +305,7 @@ class Factory(http_protocol.HTTPFactory):
     protocol: Any = Channel
 
     def buildProtocol(self, addr: Any) -> Any:
-        """Build the channel as Twisted does. Daphne would give the channel its own request class."""
+        """Build a connection's protocol as Twisted does. Daphne's method would replace our request class."""
         return http.HTTPFactory.buildProtocol(self, addr)
 
     def acceptableProtocols(self) -> list[bytes]:
@@ -390,7 +397,7 @@ class CommandLine(cli.CommandLineInterface):
 
     server_class = Server
     failure = ""
-    """Why the server has stopped by itself."""
+    """Why the server has stopped without being asked to, such as a deleted data folder; otherwise ""."""
 
     def stop_once_deleted(self, folder: Path) -> None:
         """Make the server stop when ``folder`` is deleted. Call this before ``run``."""

@@ -37,8 +37,8 @@ class BusySocket(AsyncWebsocketConsumer):
     Channels normally closes old database connections before each message, in another thread. This class skips
     that step. While a page is open and nine nodes report, the step would take a fifth of the site's CPU time.
 
-    Channels also takes three turns of the event loop for each message. When turns are long, messages then
-    come faster than they are read, and the backlog grows for ever. This class reads all that have arrived.
+    Channels also takes three turns of the event loop to read each message. On a busy loop, messages would
+    then arrive faster than they are read. This class reads all waiting messages without those extra turns.
     """
 
     async def __call__(self, scope: Scope, receive: Receive, send: SendMessage) -> None:
@@ -105,7 +105,10 @@ class Paced:
 
 
 class Outflow:
-    """Flow control: a Twisted push producer, which is paused while more than 64 KiB are buffered."""
+    """Makes writers to a connection wait while Twisted has buffered more than 64 KiB for it.
+
+    It is a Twisted *push producer*, so Twisted calls its methods to pause and resume it.
+    """
 
     def __init__(self, transport: Any) -> None:
         self._transport = transport

@@ -33,7 +33,7 @@ QUEUE_MAX: Final = 20_000
 """The maximum number of waiting writes. Further writes fail with :class:`StoreOverloadedError`."""
 GROUP_MAX: Final = 2_000
 _thread_state = threading.local()
-"""Its attribute ``file_id`` is the device and inode of the file that the thread's connection has opened."""
+"""Per-thread data. ``file_id`` is the device and inode of the SQLite file that the thread has opened."""
 
 
 class StoreError(Exception):
@@ -99,8 +99,8 @@ class Writer:
     def _wake(self) -> None:
         """Wake the writer thread.
 
-        This runs after the other tasks that were ready at the first write, so that their writes share its
-        commit.
+        The first write schedules this call on the event loop, instead of making it at once. Other tasks that
+        are ready can then add their writes to the same commit.
         """
         with self._queue_changed:
             self._is_due = bool(self._waiting)

@@ -14,20 +14,20 @@ from typing import Final
 
 COMMITS_MAX: Final = 40
 ROWS_MAX: Final = 500
-"""A checkpoint is made after this many changed rows, or after ``COMMITS_MAX`` commits.
+"""SQLite's WAL is checkpointed after this many changed rows, or after ``COMMITS_MAX`` commits.
 
-Either amounts to a few hundred pages, since the rows of one commit share pages. SQLite's default of 1,000
-pages can delay a request by 200 ms.
+Both limits keep a checkpoint to a few hundred database pages. SQLite's default is 1,000 pages, and a
+checkpoint of that size can delay a request by 200 ms.
 """
 PAUSE_MAX_S: Final = 10.0
-"""A commit makes a checkpoint if the last one is this old.
+"""A commit is followed by a checkpoint of SQLite's WAL if the last checkpoint is this old.
 
-That covers large rows, and what other connections write, which the counts of rows and commits miss.
+The limits on rows and commits are not enough, since they miss large rows and other connections' writes.
 """
 PAGES_MAX: Final = 1_000
-"""While the WAL has more pages than this, every commit makes a checkpoint.
+"""While SQLite's WAL has more pages than this, every commit is followed by a checkpoint.
 
-SQLite can restart the WAL only in a pause between reads, so several tries may be needed.
+A checkpoint lets SQLite empty the WAL only if nobody is reading from it, so several tries may be needed.
 """
 
 

@@ -43,7 +43,10 @@ from consensus.protocol.topology_file import TopologyError, generate
 
 _SETTINGS_IN_NAME_MAX: Final = 4
 REDISTRIBUTED_LOAD: Final = {"preset": "communities", "amount": 1}
-"""With amounts of 1, few transfers abort even where accounts hold 10."""
+"""The default load of a benchmark that redistributes: groups of accounts that pay among themselves.
+
+Each transfer pays 1, so that few abort for lack of money even if the balances are as low as 10.
+"""
 _FREE_BESIDE_REDISTRIBUTE: Final = ("transactions", "clients", "seed", "transfer_seed")
 
 

@@ -18,10 +18,16 @@ from consensus.benchmark.parameters import LABELS, TRANSFERS, format_value, labe
 NOISE_FACTOR: Final = 1.05
 """Throughputs within this factor count as equal, because repeated runs vary that much."""
 POINTS_MAX: Final = 5
-"""Shares of aborts, or of transfers across clusters, count as equal within so many percentage points."""
+"""Two runs count as alike in their shares of aborts if these differ by at most this many percentage points.
+
+The same holds for their shares across clusters, if both runs asked for the same share.
+"""
 PERCENTILES: Final = (("p50", "Median wait, p50"), ("p99", "Long wait, p99"))
 INCIDENTAL: Final = frozenset(("preset", "seed", "transfer_seed", "transactions", "duration_s", "warmup_s"))
-"""Parameters that do not set two runs apart: they only choose a sample of the same load."""
+"""The parameters that are ignored when the loads of two runs are compared.
+
+They do not define the load themselves. They only name its preset, seed it, or say how long it runs.
+"""
 UNASKED_MAX: Final = 3
 ASKED_LABELS: Final = {"cross_pct": "Across clusters, % asked for"}
 WHO_PAYS: Final = ("cross_pct", "distribution", "skewness")
@@ -46,7 +52,10 @@ class Run:
 
     @property
     def settings_without_effect(self) -> tuple[str, ...]:
-        """The names of the parameters that this run's load ignored, although its result lists them."""
+        """The parameters that the result lists, although they had no effect on this run.
+
+        For example, the duration has none if the run sent a fixed number of transactions.
+        """
         if self.figures.replayed:
             return SET_BY_FILE
         length = ("duration_s",) if self.parameters.get("transactions") else ()
@@ -72,7 +81,7 @@ class Run:
 
     @property
     def load(self) -> str:
-        """The kind of load. Runs of different kinds do different work, whatever their settings."""
+        """A phrase for the kind of load, such as "only reads". Runs of different kinds are not comparable."""
         if self.figures.replayed:
             return "a file" + " in epochs" * ("epochs" in self.row["result"])
         if self.parameters.get("mix", TRANSFERS) != TRANSFERS:

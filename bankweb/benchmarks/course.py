@@ -10,7 +10,7 @@ from bankweb.benchmarks.models import Benchmark
 from bankweb.benchmarks.schemas import BenchmarkMark, MarkKind
 
 MEASUREMENTS_MAX: Final = 2_000
-"""The number of earlier measurements that a run keeps when a new one is added."""
+"""The most earlier points that a run's time series keeps when a point is added. The oldest are dropped."""
 MARKS_MAX: Final = 200
 INTERVAL_MIN_S: Final = 0.3
 """The shortest time between two reports from which a rate is computed."""

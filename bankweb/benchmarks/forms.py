@@ -29,7 +29,11 @@ from consensus.files.text import read_text
 
 TEXT_BYTES_MAX = 64 << 20
 RIVALS = (("hash", "anywhere"), ("hash", "beside"))
-"""What the chosen placement is compared with. Each is a placement, and where newcomers open."""
+"""The settings of the two baseline runs that are added if the user asks to compare placements.
+
+Each pair has the parameters ``placement`` and ``newcomers``. Both runs place accounts by their hash, but the
+second opens a new account in the cluster of its first partner.
+"""
 
 
 class EngineField(forms.ChoiceField):
@@ -184,7 +188,7 @@ class BenchmarkForm(forms.Form):
 
     @property
     def load(self) -> list[Any]:
-        """The fields that define the load, except ``cluster_delay``, which the page shows elsewhere."""
+        """The form's fields for the benchmark's load, except ``cluster_delay``, which is shown elsewhere."""
         return [self[name] for name in site_parameter_names(LOAD) if name != "cluster_delay"]
 
     @property
@@ -193,7 +197,7 @@ class BenchmarkForm(forms.Form):
 
     @property
     def epoch_terms(self) -> list[Any]:
-        """The fields of a replay in epochs, except the field for the number of epochs."""
+        """The form's fields that configure a replay in epochs, except the one for the number of epochs."""
         return self.group(site_parameter_names(EPOCHS)[1:])
 
     @property

@@ -1,8 +1,9 @@
-"""Notices the faults, elections and redistributions of the live bank during a benchmark or a move.
+"""Marks the live bank's faults, elections and redistributions on the chart of a benchmark or a move.
 
-A node dates its own events, but it cannot report that it was killed or paused. The site notices that, and a
-busy site may do so seconds after the election that followed. So if another node has stood for election
-because of its silence, the fault is dated back to the start of that silence.
+A node timestamps its own events, but it cannot report that it was killed or paused. The site has to notice
+such a fault, and a busy site may do so only after the election that the fault caused. The chart would then
+show the effect before its cause. So the fault is dated back to the moment when the candidate in that election
+last heard from the node.
 """
 
 import math
@@ -20,7 +21,10 @@ from consensus.protocol.types import NodeId
 from consensus.trace.events import FAULT_STATES, RETURN_KINDS
 
 _PLAN_STEPS: Final = {"hg.snapshot": "planning", "mig.start": "moves begin"}
-"""A plan has many such events, and only its first of each kind is marked."""
+"""The label of the chart's mark for each kind of trace event that begins a phase of a redistribution.
+
+A redistribution may emit many events of one kind, and only the first gets a mark.
+"""
 _PLAN_ENDS: Final = {"mig.done": "moves end", "mig.abort": "moves stop"}
 FAULTS_MAX: Final = 200
 
@@ -56,19 +60,19 @@ class _Timeout(NamedTuple):
 class Marker(Listener):
     """Marks the live bank's faults, elections and redistributions on the time series ``course``.
 
-    With ``marks_present``, it first marks the faults that the bank already has. Without ``marks_plans``, it
-    leaves out redistributions.
+    With ``marks_present``, it begins by marking the faults that the bank already has. If ``marks_plans`` is
+    false, it does not mark redistributions.
     """
 
     def __init__(self, course: Marked, *, marks_plans: bool = True, marks_present: bool = True) -> None:
         self._course = course
         self._marks_plans = marks_plans
         self._latest: dict[object, str] = {}
-        """The latest text about each node, link, ballot and step of a plan."""
+        """The text of the latest mark for each node, link, ballot and phase of a plan, to avoid repeats."""
         self.faults: deque[Fault] = deque(maxlen=FAULTS_MAX)
         self._last_signs: dict[NodeId, float] = {}
         self._timeouts: dict[NodeId, _Timeout] = {}
-        """For each silent node, the first election timeout that it has caused since its last sign of life."""
+        """For each leader that fell silent, the first election timeout that its silence has caused."""
         if not marks_present:
             return
         for node in connections().nodes:

@@ -18,13 +18,25 @@ class Benchmark(Run):
     course = models.JSONField(default=list)
     """The measurements over time. Each is [elapsed seconds, successes per second, p50 ms, p99 ms]."""
     aborts = models.JSONField(null=True)
-    """The aborts per second of each measurement. Null up to release 0.8, whose rates include aborts."""
+    """The aborts per second at each point of the run's time series, ``course``.
+
+    It is null for runs stored by release 0.8 or earlier, which counted aborts as part of the throughput.
+    """
     marks = models.JSONField(null=True)
-    """What happened to the live bank meanwhile (:class:`.schemas.BenchmarkMark`). Null up to release 0.8."""
+    """The faults, elections and redistributions during the run (:class:`.schemas.BenchmarkMark`).
+
+    It is null for runs stored by release 0.8 or earlier.
+    """
     refusals = models.JSONField(null=True)
-    """The refused or unknown operations per second of each measurement. Null up to release 0.9."""
+    """The refused or unknown operations per second at each point of the run's time series, ``course``.
+
+    It is null for runs stored by release 0.9 or earlier.
+    """
     across = models.JSONField(null=True)
-    """The percentage of each measurement's transfers that crossed clusters. Null up to release 0.9."""
+    """The percentage of transfers that crossed clusters at each point of the run's time series, ``course``.
+
+    It is null for runs stored by release 0.9 or earlier.
+    """
 
 
 records: Final = Records(

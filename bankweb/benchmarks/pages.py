@@ -48,13 +48,19 @@ RUNS_LISTED_MAX: Final = 100
 COMPARED_MAX: Final = 8
 SHORT_TITLE_MAX: Final = 32
 TINTS: Final = (1, 2, 4, 5, 3)
-"""Tint 3 comes last, since it is close to the red of transfers across clusters."""
+"""The numbers of the colours that tell compared runs apart, in the order in which they are given out.
+
+Colour 3 comes last, since it resembles the red in which transfers across clusters are drawn.
+"""
 SCALE_FACTOR_MAX: Final = 5
 MEASUREMENTS_LISTED_MAX: Final = 100
 """Maximum number of measurement rows on a run's page, for browsers without JavaScript."""
 DEFAULT_PRESET: Final = "default"
 FIRST_PAIR: Final = tuple({"duration": 5, "cross_shard": share, "bank": "private"} for share in (0, 100))
-"""The runs that the empty list offers."""
+"""The two benchmarks that the page offers to start while it has no runs to list.
+
+In the first no transfer crosses clusters, and in the second all do.
+"""
 PLOTLY_CSP: Final = {"style-src": [CSP.SELF, CSP.UNSAFE_INLINE], "img-src": [CSP.SELF, "data:", "blob:"]}
 """Content-Security-Policy rules for Plotly, which creates style elements and exports PNG files as blobs."""
 TIME_CHARTS: Final = (
@@ -66,7 +72,10 @@ EPOCH_CHARTS: Final = (
     ("imbalance", "Busiest cluster above the mean, %", "Load imbalance"),
 )
 GAIN_CHARTS: Final = (("gain", "Transfers a second, and their share across clusters", "Rate and share"),)
-"""Each chart has a name in ``benchmark.js``, a heading and a label."""
+"""The charts on the page of a benchmark that redistributes.
+
+Each entry has the chart's name in ``benchmark.js``, its heading and a short label.
+"""
 KINDS: Final = (
     ("all", "all"),
     ("intra", "within a cluster"),
@@ -287,7 +296,10 @@ def _show_compared(ids: Sequence[int]) -> HttpResponse:
 
 
 async def _counterpart_id(row: dict[str, Any]) -> int | None:
-    """The id of the previous or next run, if it ran the same load on another engine (measured system)."""
+    """The id of the run just before or after ``row``, if it ran the same load on another system; else None.
+
+    The parameter ``engine`` names the system that a run measures.
+    """
 
     def without_engine(parameters: dict[str, Any]) -> dict[str, Any]:
         return {name: value for name, value in parameters.items() if name != "engine"}
@@ -428,9 +440,9 @@ async def compare(request: HttpRequest) -> HttpResponse:
 
 
 def shared_settings(rows: Sequence[dict[str, Any]]) -> set[str]:
-    """The phrases that all generated names of these runs have in common.
+    """The settings, such as "7 clients", that occur in the generated names of all these runs.
 
-    The result is empty if one of the names consists of nothing but these phrases.
+    The list of runs leaves them out of its titles. If that would leave a title empty, the result is empty.
     """
     names = [set(plain_name(row).split(", ")) for row in rows if plain_name(row) != row["name"]]
     shared = set.intersection(*names) if names else set()
@@ -452,7 +464,7 @@ def title(row: dict[str, Any], left_out: Collection[str] = ()) -> str:
 
 
 def _short_title(row: dict[str, Any]) -> str:
-    """A run's title for a column's head or a legend: "Run 7" if the whole title is too long."""
+    """A run's title for a column heading or a legend. If the title is too long, this is "Run" and the id."""
     whole = title(row)
     return whole if len(whole) <= SHORT_TITLE_MAX else f"Run {row['id']}"
 

@@ -42,11 +42,14 @@ class Plan(NamedTuple):
     values: dict[str, str]
     """The placeholder of each form field, by name: the value that applies if the field stays empty."""
     shares: tuple[Share, ...] = ()
-    """The mix of a load of transfers and reads. ``words`` then leaves it out."""
+    """The percentage of each kind of operation, if the load consists of transfers and reads.
+
+    If it is set, the description in ``words`` does not repeat these percentages.
+    """
     warning: str = ""
     offers: tuple[Offer, ...] = ()
     remark: str = ""
-    """Why the run's figures may mislead."""
+    """A note that says why the run's results may mislead; "" if there is no such reason."""
 
     @property
     def as_json(self) -> str:

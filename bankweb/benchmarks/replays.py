@@ -32,7 +32,10 @@ _STORED_NAME: Final = re.compile(r"[0-9a-f]{16}\.csv")
 RUN_MAX_S: Final = 3_600.0
 """Maximum duration of a replay. It is limited because other benchmarks have to wait for it."""
 UNUSED_MAX_AGE_S: Final = 3_600.0
-"""An unused file is deleted at this age. A newer file may belong to a run that is not in the database yet."""
+"""An uploaded file that no stored benchmark refers to is deleted once it is this old.
+
+A younger file is kept, because it may belong to a run that is not in the database yet.
+"""
 
 
 def path(name: str) -> Path:
@@ -41,7 +44,7 @@ def path(name: str) -> Path:
 
 
 def record_path(benchmark: int) -> Path:
-    """Where a replay in epochs keeps its :class:`~consensus.benchmark.epochs.record.Record`."""
+    """The file in which a replay in epochs stores its transfers, and each account's cluster in each epoch."""
     return Path(settings.BANK_DATA) / FOLDER / f"epochs-{benchmark}.npz"
 
 

@@ -16,7 +16,10 @@ NAME_MAX: Final = 100
 type Bank = Literal["private", "shown"]
 """``private`` is a bank that is started for the run; ``shown`` is the live bank that the site shows."""
 type RequestedBank = Literal["private", "live", "shown"]
-"""Requests may call the live bank by either name. Responses say ``shown``."""
+"""The bank on which a request asks to run. ``live`` and ``shown`` both mean the live bank.
+
+Responses always call the live bank ``shown``.
+"""
 type MarkKind = Literal["fault", "recovery", "election", "redistribution"]
 
 

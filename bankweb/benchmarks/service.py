@@ -36,9 +36,15 @@ SHOWN: Final = "shown"
 PRIVATE: Final = "private"
 
 placing_accounts: Final = Signal()
-"""Sent before a run that moves accounts of the live bank. A receiver returns why it must not, or ""."""
+"""Sent before a benchmark that moves accounts of the live bank, so that other apps can refuse it.
+
+Each receiver returns its reason for refusing, or "" to allow the benchmark.
+"""
 redistributing: Final = Signal()
-"""Sent with the ``row`` of a run that has ``redistribute``. Its one receiver returns a :class:`Conductor`."""
+"""Sent to get the :class:`Conductor` that redistributes the accounts during a benchmark.
+
+The argument ``row`` is the benchmark's database row. The signal must have exactly one receiver.
+"""
 CONDUCTED_S_MAX: Final = 600.0
 """A benchmark with ``redistribute`` stops its load after this long, whatever phase it is in."""
 
@@ -54,10 +60,13 @@ class Conductor(Protocol):
     async def require_possible(self) -> None: ...
 
     async def conduct(self, course: Course) -> Gain:
-        """Redistribute while the load runs, and return what that gained. The load may then end."""
+        """Redistribute the accounts under the benchmark's load, and return how the throughput changed.
+
+        The benchmark may stop its load once this has returned.
+        """
 
     def on_progress(self, progress: Mapping[str, Any]) -> dict[str, Any]:
-        """Take the benchmark's latest report, and return the redistribution's progress to show with it."""
+        """Receive the benchmark's progress report, and return the redistribution's progress to show."""
 
     def on_load_ended(self) -> None: ...
 

@@ -71,7 +71,7 @@ class WorkloadFile:
     text: str
     properties: PropertyFile
     is_new: bool
-    """Whether it was uploaded with this request rather than an earlier one."""
+    """Whether the file was uploaded with this request rather than an earlier one."""
 
     @property
     def facts(self) -> list[tuple[str, str]]:
@@ -102,11 +102,14 @@ class TransferFile:
     name: str
     """The name under which the user uploaded the file."""
     stored_name: str
-    """Its name on the site's disk, or "" if it is not stored."""
+    """The file's name on the site's disk, or "" if the file is not stored."""
     is_new: bool
-    """Whether it was uploaded with this request rather than an earlier one."""
+    """Whether the file was uploaded with this request rather than an earlier one."""
     trace: Any = None
-    """Its :class:`consensus.benchmark.replay.trace.Trace`; None if it cannot be replayed yet."""
+    """A summary of the parsed file (:class:`consensus.benchmark.replay.trace.Trace`).
+
+    It is None if the file cannot be replayed yet.
+    """
     names: list[str] = field(default_factory=list)
     """The names of the file's columns."""
     found: dict[str, str] = field(default_factory=dict)
@@ -124,7 +127,11 @@ class TransferFile:
 
     @property
     def speed(self) -> int:
-        """The default speed-up: a power of ten that brings a long trace down to at most half an hour."""
+        """The factor by which the replay is sped up by default.
+
+        It is 1 for a file that spans less than an hour, or is in this project's own format. Otherwise it is
+        the smallest power of ten that shortens the replay to at most half an hour.
+        """
         # ``trace.accounts`` is 0 for a file in the project's own format, which keeps its original speed.
         if self.trace is None or not self.trace.accounts or self.trace.length_s < replays.RUN_MAX_S:
             return 1
@@ -136,7 +143,7 @@ class TransferFile:
 
     @property
     def needs_preview(self) -> bool:
-        """Whether the user must see the preview first, because the replay is sped up by default."""
+        """Whether to show a preview first, because the file is new and its replay would be sped up."""
         return self.is_new and self.speed != 1
 
     def body(self, given: Mapping[str, Any]) -> dict[str, Any]:

@@ -63,9 +63,10 @@ async def begin(actor: str, command: str, arguments: dict[str, Any]) -> Action:
 
 
 async def end(row: Action, result: str) -> None:
-    """Store the result of an action started with :func:`begin`; adds the entry if it is missing.
+    """Store the result of an action that was logged with :func:`begin`.
 
-    The arguments are stored again, since the action may have added what it has created.
+    If ``begin`` failed to store the entry, it is added now. The entry's arguments are stored again, because
+    the action may have added to them, for example the id of a new cluster.
     """
     row.result = result[:_RESULT_CHARS_MAX]
     await _write(_write_results, row)
@@ -109,7 +110,7 @@ def _log_if_lost(row: Action, write_future: asyncio.Future[None]) -> None:
 
 
 def _write_results(rows: list[Action]) -> list[None]:
-    """Store the results of entries made by :func:`begin`, and insert those entries that are missing."""
+    """Store the results of entries made by :func:`begin`. Add any that ``begin`` failed to store."""
     missing_rows = []
     for row in rows:
         # Match more than the id: if this entry was never committed, another entry may have the same id.

@@ -47,7 +47,10 @@ _REQUESTS: Final = {
     "cluster-retire": "retire cluster {cluster} into cluster {into}",
     "cluster-resize": "resize cluster {cluster} to {nodes} nodes",
 } | {action: f"use “{action}” on n{{node}}" for action in NODE_ACTIONS}
-"""The actions that are logged before they run. Unless the result is "ok", they may not have happened."""
+"""The phrase that follows "asked to" for each action that is logged before it runs.
+
+It is shown unless the action's result is "ok", because the action may then not have happened.
+"""
 
 
 def deed_of(action: Action) -> str:

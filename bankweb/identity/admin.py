@@ -41,7 +41,7 @@ class PersonAdmin(UserAdmin):
         return role.name.lower() if role else "none: cannot sign in"
 
     def get_readonly_fields(self, request: HttpRequest, obj: Any = None) -> tuple[str, ...]:
-        """Admins give up their own role on ``/people/``, which asks first."""
+        """Keep admins from removing their own rights here. They can on ``/people/``, which warns them."""
         return ("is_superuser", "is_staff", "is_active") if obj == request.user else ()
 
     def get_changeform_initial_data(self, request: HttpRequest) -> dict[str, Any]:

@@ -31,9 +31,10 @@ def watch() -> None:
 
 
 def _before_change(update_fields: frozenset[str] | None, **_: Any) -> None:
-    """Before a change that may give a role, end the tokens and sessions of people who have none.
+    """Before a change that may give a role, end the tokens and sessions of people who have no role.
 
-    A role may have been lost unnoticed, under an earlier release or by an edit in the database itself.
+    Otherwise a new role would make them valid again. They can still exist if the old role was removed by an
+    earlier release, or by an edit in the database itself.
     """
     if update_fields != frozenset({"last_login"}):
         _end_access_without_role()

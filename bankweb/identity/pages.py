@@ -91,9 +91,9 @@ class TokenForm(forms.Form):
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def tokens(request: HttpRequest) -> HttpResponse:
-    """``/tokens/``: the user's tokens, and a form to create one. Template ``tokens.html``.
+    """``/tokens/``: the user's personal API tokens, and a form to create one. Template ``tokens.html``.
 
-    Only people have tokens. The bank's own is on ``/people/``.
+    Someone who signed in with the bank's token has no personal tokens, and is redirected to ``/people/``.
     """
     if request.method == "POST":
         _require_password_session(request)

@@ -1,8 +1,8 @@
 """Checks passwords, off the event loop and at a limited rate.
 
-A hash costs a quarter of a second, also for an unknown name, and anyone may ask for one. Django's
-``aauthenticate`` computes it on the event loop, and ``sync_to_async`` would compute it on the thread that
-every page needs for its session. So the hashes get a thread of their own.
+Hashing a password takes a quarter of a second, even for an unknown user name, and any visitor can cause it by
+trying to sign in. Django's ``aauthenticate`` would hash on the event loop, and ``sync_to_async`` on the
+thread on which every page loads its session. Both would stall the site, so hashing has a thread of its own.
 """
 
 import asyncio

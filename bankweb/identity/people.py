@@ -72,7 +72,7 @@ class ChangeForm(forms.Form):
 
 
 def _awaits_password(user: Any) -> bool:
-    """Whether ``user`` is inactive and has no password, like a user whom a restore has brought back."""
+    """Whether ``user`` is inactive and has no password. A restore adds missing users in this state."""
     return not user.is_active and not user.has_usable_password()
 
 

@@ -32,12 +32,12 @@ REPEATED: Final = "This had been sent already, and was not done again."
 class Answer(NamedTuple):
     response: HttpResponse
     nonce: str
-    """The Content-Security-Policy nonce of the page's inline script.
+    """The Content-Security-Policy nonce that the stored response has in its inline script.
 
-    A repeated request has another nonce, so this one must be replaced in the copy of the page.
+    A repeated request gets a new nonce, which must replace this one in its copy of the response.
     """
     said: list[Any]
-    """The messages for the page to which it redirects."""
+    """The Django messages to show on the next page, if the response is a redirect."""
 
 
 class Submission(NamedTuple):
@@ -47,8 +47,8 @@ class Submission(NamedTuple):
     def is_repeated_with(self, cookie: str) -> bool:
         """Whether the same form, sent again with ``cookie``, is a repeat that gets this submission's answer.
 
-        An error is not reused, because its cause may be over by now. Nor is an answer marked ``no-store``,
-        because such a view recognises repeats by itself.
+        An error response is not reused, because its cause may be over by now. Nor is a response with
+        ``Cache-Control: no-store``, because the views that send it recognise repeats themselves.
         """
         if not self.answer.done():
             return True

@@ -14,10 +14,13 @@ HEADER: Final = "Idempotency-Key"
 SIMILAR_NAME: Final = b"idempoten"
 KEY_BYTES_MAX: Final = 200
 USER_MARK: Final = "#"
-"""Followed by a user's id, this is the owner of that user's keys."""
+"""The prefix of the owner under which a user's Idempotency-Keys are stored: ``#7`` for the user with id 7."""
 _STRING: Final = r'"(?:[^"\\]|\\["\\])*"'
 _QUOTED: Final = re.compile(rf'({_STRING})(?:; *[a-z*][a-z0-9_.*-]*(?:=(?:{_STRING}|[^ ",;]+))?)*')
-"""The IETF draft's form of the header: a string of RFC 8941, whose parameters mean nothing here."""
+"""Matches an Idempotency-Key in quotes, as the header's IETF draft writes it (a string of RFC 8941).
+
+Parameters such as ``;a=1`` may follow the string, and are ignored.
+"""
 
 
 def header_of(request: ASGIRequest) -> str | None:

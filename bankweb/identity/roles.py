@@ -40,9 +40,9 @@ class RequiredRoles(NamedTuple):
     """The lowest roles that a URL accepts."""
 
     reading: Role
-    """For GET and HEAD, and for opening a websocket."""
+    """The lowest role that may send GET and HEAD requests, or open a websocket."""
     changing: Role
-    """For all other methods."""
+    """The lowest role that may use HTTP methods other than GET and HEAD."""
 
     def for_method(self, method: str) -> Role:
         return self.reading if method in ("GET", "HEAD") else self.changing
@@ -147,4 +147,4 @@ RIGHTS: Final = [
         ("Add people", Role.ADMIN, "decides who may do what"),
     )
 ]
-"""What the pages call each right, the roles that have it, and what it includes."""
+"""The table of rights that pages show. A row has a right's name, the roles that have it, and examples."""

@@ -26,12 +26,15 @@ class Cell(NamedTuple):
 
     @property
     def values(self) -> tuple[int | str, int | str | None]:
-        """The required and the found value. Neighbouring replicas with equal values are drawn as one."""
+        """The required and the found value. The page merges neighbouring cells in which both are the same."""
         return self.required, self.found
 
 
 class Line(NamedTuple):
-    """A row of the table: the final balance of ``account`` on each replica, or if it is 0 an outcome."""
+    """A row of a test case's table: the final balance of ``account`` on each replica.
+
+    If ``account`` is 0, the row shows the outcome of a transfer instead.
+    """
 
     account: int
     cells: tuple[Cell, ...]
@@ -40,8 +43,8 @@ class Line(NamedTuple):
 def blank(test_set: TestSet, still: Still) -> tuple[Line, ...]:
     """The rows of a test case that has not run yet, with only the required values.
 
-    ``still`` selects the transfer that the page highlights. One row is for its outcome, and one for the
-    balance of each of its two accounts.
+    The rows are about the one transfer that ``still``, the test case's picture, shows. One row is for its
+    outcome, and one for the balance of each of its two accounts.
     """
     topology, _ = Sizes().topology_for(test_set)
     sizes = Sizes.of(topology)

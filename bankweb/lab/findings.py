@@ -23,7 +23,7 @@ UNCHECKED = (
     Finding("Nobody pays twice", "however often they retry", None),
     Finding("The bank keeps answering", "while each cluster has a majority", None),
 )
-"""The checks of a verification."""
+"""The properties that a verification checks, as its page lists them before there is a result."""
 FAULT_SKETCHES: tuple[tuple[str, str, tuple[int, ...], dict[int, str]], ...] = (
     ("down", "Nodes are killed or paused", (1,), {1: "killed"}),
     ("link", "Messages are lost or late", (), {}),

@@ -152,7 +152,7 @@ class CaseState(NamedTuple):
 def cases(
     progress: dict[str, Any], result: dict[str, Any] | None, *, is_built_in: bool = False
 ) -> list[CaseState]:
-    """The state of each case of a report. ``result`` is None until the report has finished."""
+    """The state of each test case in the course's report. ``result`` is None until the report is done."""
     # Until there is a result, the progress lists the finished cases under "over".
     outcomes = (result or {}).get("cases") or progress.get("over", ())
     outcome_by_number = {outcome["case"]: outcome for outcome in outcomes}

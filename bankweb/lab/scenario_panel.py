@@ -89,15 +89,15 @@ def scenario_panel(row: Verdict, visitor: str) -> dict[str, Any]:
 
 
 def stage_context(row: Verdict) -> dict[str, Any]:
-    """What ``scenario_run.html`` needs besides the panel: the nodes to draw until something is recorded."""
+    """The template context for the stage on a scenario's page: the nodes to draw before any event arrives."""
     bank = topology() if runs_on_live_bank(row) else generate(clusters=CLUSTERS, nodes=NODES_PER_CLUSTER)
     return {"page": "scenario_run", "topology": plain_topology(bank.clusters)}
 
 
 def _rounds(row: Verdict, steps: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    """Group a scenario's finished steps into rounds, each of which one click has started.
+    """Group a scenario's finished steps into rounds. A round is the steps that one click of the visitor ran.
 
-    A round is a step and the following steps that are marked ``at_once``. Each round has its ``steps``, the
+    Those are one step and the following steps that are marked ``at_once``. Each round has its ``steps``, the
     ``answers`` to its question, and a ``plan`` in JSON from which the stage plays it.
     """
     progress = row.progress
@@ -132,9 +132,10 @@ def _rounds(row: Verdict, steps: list[dict[str, Any]]) -> list[dict[str, Any]]:
 
 
 def _explanation(steps: list[dict[str, Any]], answers: list[dict[str, Any]]) -> dict[str, Any]:
-    """Split the explanation of some steps into its first sentence (``lead``) and the rest (``more``).
+    """Split the explanation of a scenario's ``steps`` into its first sentence (``lead``) and the rest.
 
-    ``more`` also gets the captions of all steps but the first, since the stage narrates them as it plays.
+    The rest, ``more``, is a list of the remaining paragraphs, followed by the captions of all steps but the
+    first.
     """
     paragraphs = [*(step.get("why") for step in steps), *(answer["reason"] for answer in answers)]
     first, *others = [paragraph for paragraph in paragraphs if paragraph] or [""]
@@ -200,7 +201,7 @@ def _is_waiting_step_clicked(row: Verdict) -> bool:
 
 RUNS_MAX: Final = 50
 GUESSES_MAX: Final = 5_000
-"""Maximum number of guesses per run, across all visitors."""
+"""The most answers to a scenario's questions that are stored for one run, from all visitors together."""
 CHARS_MAX: Final = 40
 """A longer guess is cut to this length."""
 

@@ -31,7 +31,10 @@ NUMBER_LIMITS: Final = {
     "clients": Limits(12, 1, 200),
     "accounts": Limits(reports.ACCOUNTS_DEFAULT, reports.ACCOUNTS_MIN, reports.ACCOUNTS_MAX),
 }
-"""The limits of each number in a request. ``seed`` and ``last`` are the first and the last seed."""
+"""The default, minimum and maximum of each numeric field in a request for a lab run.
+
+``seed`` and ``last`` are the first and the last random seed to simulate.
+"""
 
 
 class Verdict(Body):

@@ -33,7 +33,10 @@ from consensus.trace.events import TraceError
 SHOWN: Final = "shown"
 PRIVATE: Final = "private"
 PAUSE_S: Final = "1.5"
-"""Seconds between the steps of a live or step-by-step scenario, so that people can follow."""
+"""The seconds between a scenario's steps, so that people can follow them.
+
+The pause applies if the scenario runs on the live bank, or step by step.
+"""
 CLICK_TIMEOUT_S: Final = 300
 """If a step-by-step scenario gets no click for this long, it runs its remaining steps to free the queue."""
 RECORDING_PREFIX: Final = "scenario-"

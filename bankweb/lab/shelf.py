@@ -22,7 +22,10 @@ _KINDS: Final = (
     ("exercises", "exercise", "exercise"),
     ("puzzles", "puzzle", "rule"),
 )
-"""What a chapter has, in order: its key on the shelf, its name, and its field in a link."""
+"""The kinds of item in a chapter of Learn, in the order in which they appear.
+
+Each has its key in the result of :func:`shelf`, its name, and the URL parameter that opens such an item.
+"""
 
 
 def shelf() -> dict[str, Any]:
@@ -82,7 +85,10 @@ def _chapter_of(exercise: Exercise) -> str:
 
 
 def with_leads(offered: dict[str, Any]) -> dict[str, Any]:
-    """Give each story, exercise and puzzle a ``lead``: the label and link of a button to the next one."""
+    """Add the key ``lead`` to the stories, exercises and puzzles in ``offered``, and return ``offered``.
+
+    ``lead`` has the label and the link of the button that opens the next item. The last item gets none.
+    """
     path = [
         (entry, kind, entry.get("query", "") + (entry.get("link") or f"#{field}={entry['name']}"))
         for chapter in offered["chapters"]

@@ -1,8 +1,8 @@
 """The sandbox's page, and the routes from which its script gets beats.
 
 The sandbox keeps its moves in the URL's fragment, so the server has no state per visitor. The same page also
-shows a *board*, whose moves are in the query string and keep the meaning that they had in earlier releases. A
-board replays an exhaustive search, a failed simulation, or a link of an earlier release.
+shows a *board*, whose moves are in the query string. A board replays an exhaustive search or a failed
+simulation. Links of earlier releases also open as a board, and their moves keep their meaning.
 """
 
 import asyncio
@@ -170,7 +170,7 @@ async def _play(
 
 
 def _parse_board(fields: QueryDict) -> dict[str, str]:
-    """The initial setup, as query parameters.
+    """Pick from ``fields`` the query parameters that define the state in which a board begins.
 
     ``run`` selects a failed simulation to replay. Without it, the setup is a small bank:
 

@@ -29,7 +29,7 @@ UNPLAYED_MESSAGE: Final = "These moves could not be played. Go back, or start ag
 WAITING_MAX: Final = 500
 REMEMBERED_MAX: Final = 128
 REMEMBERED_BYTES_MAX: Final = 128 * 1024
-"""A larger answer is not cached. The answer for the longest story is less than half this size."""
+"""The size of the largest answer that a :class:`Player` caches. The longest story needs less than half."""
 
 
 class Player:
@@ -46,7 +46,7 @@ class Player:
         self._process: subprocess.Popen[bytes] | None = None
         self._control: socket.socket | None = None
         self._idle: list[socket.socket] = []
-        """Connections to the children that have no request. The one that answered last is last."""
+        """The connections to the idle forked processes. The most recently used one is at the end."""
         # Threads of its own, because a class of visitors would otherwise take all that the site has.
         self._threads = ThreadPoolExecutor(at_once, "player")
         self._waiting: set[Future[bytes]] = set()
@@ -68,7 +68,7 @@ class Player:
                 self._answers.pop(line, None)
 
     def warm_up(self, request: msgspec.Struct) -> None:
-        """Start the subprocess now, unless it runs, so that the next request need not wait for that."""
+        """Unless the subprocess is running, start it with ``request``, so that later requests are faster."""
         if not self._waiting and (self._process is None or self._process.poll() is not None):
             self._submit(msgspec.json.encode(request))
 
@@ -92,7 +92,7 @@ class Player:
     def _ask_child(self, child: socket.socket, request_line: bytes) -> bytes:
         """Send a request to the process ``child``, and return the line that it answers.
 
-        Returns b"" if the process has exited, and an empty line if the request took too long.
+        Returns ``b""`` if the process has exited, and only a newline if the request timed out.
         """
         try:
             child.sendall(request_line)
@@ -154,12 +154,16 @@ class Player:
 
 
 move_player: Final = Player(SANDBOX_COMMAND)
-"""Plays requests that end at the visitor's move, without looking ahead.
+"""Computes the sandbox's beats up to a visitor's latest move, but none of those that follow it.
 
-It has its own processes, so that a move does not queue behind the branches that ``branch_player`` computes.
+``branch_player`` computes the following beats. The two have separate processes, so that the response to a
+move does not wait for that longer work.
 """
 branch_player: Final = Player(SANDBOX_COMMAND)
 player: Final = Player(BOARD_COMMAND, at_once=1)
-"""A board's search keeps a core busy, so boards take turns."""
+"""Computes the beats of boards, one request at a time, because a board's search can keep a core busy."""
 failed_run_player: Final = Player(BOARD_COMMAND, at_once=1)
-"""The player for failed simulations. Its one child keeps the simulation that it replayed last."""
+"""Computes the beats of boards that replay a failed simulation.
+
+It uses a single process, which keeps the simulation that it replayed last in memory.
+"""

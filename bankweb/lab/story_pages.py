@@ -62,9 +62,10 @@ async def scenario(request: HttpRequest, name: str) -> HttpResponse:
 
 
 def _still(definition: Scenario, bank: Topology) -> dict[str, Any]:
-    """The context of a scenario's preview picture: the nodes that fail first, and the first transfer.
+    """The template context of a scenario's preview: the nodes that fail first, and the first transfer.
 
-    The transfer is left out if accounts move, or if one of those nodes is outside the transfer's clusters.
+    The transfer is left out if the scenario moves accounts between clusters, or if a failing node is outside
+    the transfer's clusters.
     """
     down = dict.fromkeys(_first_victims(definition), "will fail")
     transfer = next((step.transfer for step in definition.steps if step.transfer), None)
@@ -108,7 +109,10 @@ async def trace(request: HttpRequest, verdict: int) -> HttpResponse:
 
 @require_safe
 async def panel(request: HttpRequest, verdict: int) -> HttpResponse:
-    """``/lab/<id>/panel/?seen=``: the progress of a scenario. Template ``partials/scenario_panel.html``."""
+    """``/lab/<id>/panel/?seen=``: the progress of a scenario. Template ``partials/scenario_panel.html``.
+
+    The response is 204 if ``seen`` is still the panel's checksum, which means that nothing has changed.
+    """
     row = await _scenario_run_or_404(verdict)
     context = scenario_panel(row, visitor(request))
     if request.GET.get("seen") == str(context["seen"]):

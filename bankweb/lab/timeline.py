@@ -17,7 +17,10 @@ LABEL_GAP: Final = 3
 STALL_WIDTH_MIN: Final = 30
 TICKS_MAX: Final = 10
 NAMED_MAX: Final = 60
-"""With more faults, a bar names only the node's state, and only where that fits inside it."""
+"""The most faults on a time line whose bars still get full labels.
+
+With more faults, a label names only the node's state, and is shown only if it fits inside its bar.
+"""
 STATES: Final = {"down": "down", "link": "bad links"}
 NAMES: Final = {
     "kill": "killed", "pause": "paused", "fail": "offline", "partition": "bad links", "disk": "bad disk",
@@ -26,14 +29,14 @@ NAMES: Final = {
 }  # fmt: skip
 
 NO_FAULTS: Final = ("backup", "restore")
-"""What ``verify`` does besides its faults."""
+"""The kinds of entry in the fault list of ``verify`` that are routine operations and not faults."""
 
 type Commits = tuple[Sequence[int], float]
-"""The number of commits in each of equal spans, and the time at which the last span ends."""
+"""A run's commits over time: the count in each of some equal intervals, and the end of the last interval."""
 
 
 class Family(NamedTuple):
-    """Faults that are drawn alike. ``look`` is their name in the style sheet."""
+    """A group of fault kinds that look alike on the time line. ``look`` is the group's name in the CSS."""
 
     about: str
     look: str

@@ -22,7 +22,7 @@ HERE: Final = Path(__file__).parent
 SHIPPED: Final = HERE.parent / "project" / "manual"
 """The finished pages of an installed package. A checkout has no such folder."""
 STAMP: Final = ".sources"
-"""Holds a digest of the sources once the build is whole."""
+"""The file in a built manual that holds a digest of its sources. The digest is written after the build."""
 
 
 def build(out: Path, *, strict: bool) -> None:

@@ -19,7 +19,7 @@ _LONG_FENCE: Final = "`" * 8
 
 
 def navigation() -> list[dict[str, str | list[str]]]:
-    """Each section of the index becomes a section of the navigation, with the pages that it links to."""
+    """The manual's navigation menu: for each section of ``docs/index.md``, the pages that it links to."""
     index = (project.folder() / "docs" / "index.md").read_text("utf-8")
     sections: list[dict[str, str | list[str]]] = [{"Contents": "index.md"}]
     for section in index.split("\n## ")[1:]:
@@ -83,7 +83,10 @@ def _resolve(path: str, target: str) -> str:
 
 
 def _page_of(path: str) -> str:
-    """The manual's name for a file of the repository. Some web servers hide names that begin with ``_``."""
+    """The path of the manual's page for the repository file ``path``.
+
+    Double underscores are removed, because some web servers hide files whose names begin with ``_``.
+    """
     if path.startswith("docs/"):
         return path.removeprefix("docs/")
     return f"source/{path.removesuffix('.md').replace('__', '')}.md"

@@ -18,7 +18,7 @@ FRAMES_AHEAD_MAX: Final = 40
 
 
 class Live(Protocol):
-    """The part of the live feed that a browser uses."""
+    """The interface that a :class:`Browser` needs from the live feed."""
 
     frame_number: int
 
@@ -33,7 +33,7 @@ class Browser:
         self.level = 1
         """The level of detail that this browser has requested: 1, or 2 to include protocol messages."""
         self.sample = sample
-        """How many transactions a second it wants each cluster to trace under load."""
+        """How many transactions a second this browser wants each cluster to trace under load."""
         self._feed = live
         self._frames: deque[tuple[int, int, int, bytes]] = deque()
         """Entries are (frame number, sequence number of the first event, that of the last event, bytes)."""

@@ -64,11 +64,11 @@ async def watch_disks(disk_watch: disks.Watch) -> None:
 
 
 class Replicas:
-    """Compares the replicas' state hashes.
+    """The check ``replicas agree``: compares the state hashes that a cluster's nodes have at the same slot.
 
-    The hashes come from two sources. A node's periodic reports contain at most one new hash per 1,000 slots.
-    Where no two nodes have newly reported one for the same slot, the check asks for the current hashes. Under
-    load those are expensive, and seldom of the same slot.
+    It prefers the hashes in the nodes' periodic reports, which have a new one at most every 1,000 slots. It
+    asks a cluster's nodes for their current hashes only if no two of them have newly reported the same slot.
+    Under load, current hashes are expensive to compute, and seldom belong to the same slot.
     """
 
     def __init__(self) -> None:
@@ -147,7 +147,10 @@ async def balances_constant() -> dict[str, Any] | None:
 # --- two-phase commit -----------------------------------------------------------------------------
 
 LOCK_TIME_MAX_S: Final = 15.0
-"""The longest acceptable lock time. It exceeds the wait for 2PC votes, even if that includes an election."""
+"""How long a prepared transaction may hold its locks before the check ``locks drained`` fails.
+
+It is longer than a coordinator waits for votes, even if an election falls into that wait.
+"""
 REMEMBERED_MAX: Final = 10_000
 """Maximum number of transaction ids that are remembered, to avoid counting a transaction twice."""
 _IDS_PER_QUERY_MAX: Final = 500
@@ -166,7 +169,7 @@ def leaders() -> dict[ClusterId, NodeId]:
 class Atomic:
     def __init__(self) -> None:
         self._counted_ids: FIFOCache[str, None] = FIFOCache(REMEMBERED_MAX)
-        """The ids of the transactions that were counted, oldest first. The dict serves as an ordered set."""
+        """The ids of the latest transactions that the check has compared, so that none is counted twice."""
         self._compared_count = 0
         self._previous_mismatches: set[tuple[str, ClusterId]] = set()
 
@@ -219,8 +222,8 @@ class Atomic:
 def with_next_convoys(outcomes: Sequence[dict[str, Any]]) -> Iterator[dict[str, Any]]:
     """Add the field ``next_convoy`` to each of a participant's outcomes, for :func:`differs`.
 
-    It is the attempt number of the next convoy that has committed with the same coordinator, or None. An
-    aborted transaction may have run again in that convoy.
+    The field is the attempt number of the first later convoy that committed under the same coordinator, or
+    None. It matters because an aborted transaction may have run again, and committed, in that convoy.
     """
     next_convoys: dict[ClusterId, int] = {}
     for row in sorted(outcomes, key=itemgetter("number"), reverse=True):

@@ -80,9 +80,10 @@ _PLACES: Final = {
 
 
 def place_of(page: str) -> dict[str, Any]:
-    """The entry (``here``) and link (``here_link``) of the navigation that belong to the URL name ``page``.
+    """The template context that highlights the page with the URL name ``page`` in the navigation.
 
-    A view may put those of another page into its context.
+    ``here`` is the entry of the navigation bar, and ``here_link`` is the link in that entry. A view can call
+    this with another page's name, to highlight that page instead of its own.
     """
     entry, link = _PLACES.get(page, (None, None))
     return {"here": entry, "here_link": link}

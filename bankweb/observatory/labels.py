@@ -33,8 +33,10 @@ class Label(msgspec.Struct, frozen=True):
         name: given by a user, or the title of the recorded scenario; "" for none.
         contents: the summary; None until it has been computed.
         stamp: the value of ``Recording.stamp()`` when ``contents`` was computed, to detect later changes.
-        clusters, hit: the nodes of each cluster, and those that were stopped at some time, for its picture.
-        fault_times: at most :data:`FAULT_TIMES_MAX`, for the picture's time line; None until computed.
+        clusters: the nodes of each cluster, for the recording's thumbnail.
+        hit: the nodes that were stopped at some time.
+        fault_times: when faults happened, for the thumbnail's time line; None until computed. It has at most
+            :data:`FAULT_TIMES_MAX` entries.
     """
 
     name: str = ""

@@ -82,9 +82,12 @@ BUSY_HZ: Final = 2.0
 RECORD_AGAIN_S: Final = 10.0
 """If a full disk has stopped the recording, the site tries to restart it at this interval."""
 AHEAD_MAX_US: Final = 10_000_000
-"""No event is dated further ahead of the site's clock, since a recording's time never goes back."""
+"""How far an event's time may be ahead of the site's clock. A later event gets the site's time instead.
+
+A recording's time never goes back, so one event far in the future would misdate all that follow it.
+"""
 _TIME_KEYS: Final = ("ts", "series", "links", "heat")
-"""The parts of the displayed state that are ordered or aged by time."""
+"""The keys of the displayed state that depend on timestamps. They start afresh if the clock is set back."""
 _SITE_STATE_KEYS: Final = ("cuts", "checks", "experiments", "ambient")
 """The parts of the displayed state that come from the site and not from the nodes."""
 
@@ -155,14 +158,17 @@ class LiveFeed(Listener):
     def _follow_clock_set_back(self) -> None:
         """Begin a new recording if the site's clock has been set back.
 
-        A recording finds its events by their times, so these must not run backwards.
+        Events are looked up in a recording by their time, so the time must not run backwards within it.
         """
         if self.state["ts"] > now_us() + AHEAD_MAX_US:
             fresh_state = fold.begin(_new_run()[1])
             self._begin_run(self.state | {name: fresh_state[name] for name in _TIME_KEYS})
 
     async def _check_history(self) -> None:
-        """Begin a new run if the bank was rolled back, as by restoring a backup. A reset needs no new run."""
+        """Begin a new recording from an empty state if the bank was rolled back, as by restoring a backup.
+
+        After a reset of the bank, the current recording continues.
+        """
         change_text = await bank_identity.describe_change(bank_identity.past_of(self.state))
         if not change_text or change_text == bank_identity.RESET:
             return
@@ -263,7 +269,10 @@ class LiveFeed(Listener):
 
     @contextmanager
     def followed_by(self, follower: Callable[[list[dict[str, Any]]], None]) -> Iterator[None]:
-        """Within the ``with`` block, pass ``follower`` all events that come after the present ``state``."""
+        """Within the ``with`` block, call ``follower`` with each new batch of events.
+
+        The first batch begins with the first event that has not been applied to ``state`` yet.
+        """
         self._followers.append(follower)
         try:
             yield
@@ -283,7 +292,10 @@ class LiveFeed(Listener):
         return valid_events
 
     def _status_events(self) -> list[dict[str, Any]]:
-        """One ``agg`` event per incarnation, for the nodes whose status changed."""
+        """Build the summary events (``agg``) with the node statuses that have changed since the last call.
+
+        There is one event for each incarnation that these nodes are in.
+        """
         statuses_by_incarnation: dict[int, dict[str, Any]] = {}
         for node, status in self._new_statuses.items():
             public_status: dict[str, Any] = {
@@ -306,7 +318,10 @@ class LiveFeed(Listener):
     # --- browsers ----------------------------------------------------------
 
     def join(self, sample: int = events.SAMPLED_PER_S) -> Browser:
-        """Add a browser. The first one starts the ticker and requests more detailed node reports."""
+        """Add a browser to the feed.
+
+        The first browser starts the periodic frames and checks, and makes the nodes report in more detail.
+        """
         self._fold()
         browser = Browser(self, sample)
         self._browsers.add(browser)
@@ -376,7 +391,10 @@ class LiveFeed(Listener):
 
 
 _PRIORITY_KINDS: Final = frozenset(("agg", "map.epoch", "map.moved", "map.opened", "mig.start", "mig.flip"))
-"""Kinds of events that no later event repeats: exact counts, and moves of accounts between clusters."""
+"""The kinds of event that are kept in preference to others when there are too many.
+
+They carry exact counts, or changes of the accounts' owners, which no later event would repeat.
+"""
 _ELECTION_MESSAGES: Final = frozenset(("prevote", "prepare", "promise", "newview", "nack"))
 
 

@@ -1,4 +1,4 @@
-"""The help page, and the addresses of a cluster's log."""
+"""The help page, and redirects from ``/consensus/<cluster>/`` to the pages that show a cluster's log."""
 
 import json
 from pathlib import Path

@@ -34,7 +34,8 @@ from consensus.trace.reader import Recording
 SUMMARY_TIMEOUT_S: Final = 0.7
 """How long a page waits for recordings to be summarized.
 
-A recording can be named after its summary. After this timeout, the page uses the last known name.
+A recording that no user has named gets its name from its summary. If the summary is not ready in time, the
+page shows the last known name.
 """
 _UNKNOWN_NODE_STATUS: Final[dict[str, Any]] = {
     **dict.fromkeys(NODE_STATUS, 0),
@@ -86,7 +87,9 @@ def _list_rows() -> list[dict[str, Any]]:
 
 
 async def recording_list(request: HttpRequest, transfers: dict[str, Any]) -> HttpResponse:
-    """``/recordings/``. Template ``recordings.html``; ``transfers`` is the ledger's part of its context.
+    """``/recordings/``: the list of recordings. Template ``recordings.html``.
+
+    ``transfers`` is further template context, with the stored transactions that the page also lists.
 
     With ``HX-Request``, the response is ``partials/recording_rows.html``. If the request also has
     ``?part=uploads``, the response is ``partials/recording_uploads.html``. Once all uploads are checked, that
@@ -183,7 +186,7 @@ class _Summarizer:
         self._task: asyncio.Task[None] | None = None
 
     def start_pass(self) -> asyncio.Task[None]:
-        """Start a pass unless one is already running, and return the task of the running pass."""
+        """Start to summarize all recordings, unless that is in progress. Return the task that does it."""
         if self._task is None or self._task.done():
             self._task = start(self._summarize_all())
         return self._task

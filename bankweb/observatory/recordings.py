@@ -41,7 +41,8 @@ SAVED_MAX: Final = 200
 SAVED_BYTES_MAX: Final = 1 << 30
 """Limits on the number and the total size of the saved and uploaded recordings.
 
-Up to 100 of them may be recordings of jobs from before release 0.7, which look like uploads.
+Releases before 0.7 stored the recordings of jobs, such as simulations, in the same way as uploads. Up to 100
+of those may remain, and count towards the limits.
 """
 JOB_PREFIX: Final = "job_"
 JOB_BYTES_MAX: Final = 256 << 20
@@ -138,7 +139,7 @@ def upload(file: IO[bytes]) -> Path:
 
 
 def _checked(file: IO[bytes]) -> tuple[dict[str, Any], Iterator[bytes]]:
-    """The header, and all lines. Each line is checked as it is read."""
+    """Return the header of the recording in ``file``, and an iterator that checks and yields each line."""
     decoded_lines = checking.validate_recording(file)
     header = next(decoded_lines)
     return header, (_encode(line) + b"\n" for line in chain((header,), decoded_lines))
@@ -183,8 +184,8 @@ def _named(path: Path, name: str) -> Path:
 def _stem_of(header: dict[str, Any]) -> str:
     """The first part of a new recording's id, made from the name of the run in its ``header``.
 
-    It has no underscore, which marks the recordings of jobs. So an upload is never taken for one of those,
-    and deleted with them.
+    Underscores are replaced, because the ids of jobs' recordings are recognised by one. Otherwise an upload
+    could be mistaken for a job's recording, and be deleted automatically.
     """
     return re.sub(r"[^A-Za-z0-9.-]", "-", header["run"]).strip("-.")[:60] or "run"
 

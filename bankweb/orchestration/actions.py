@@ -54,7 +54,7 @@ It gets the incarnation that the reset has begun.
 
 
 def scenario_of(request: HttpRequest) -> str:
-    """The title of the scenario that sent this request, or "" (see :mod:`consensus.cli.scenario`)."""
+    """The title of the scenario that sent this request, from a header; "" if no scenario sent it."""
     return unquote(request.headers.get(SCENARIO_HEADER, ""))[:SCENARIO_TITLE_MAX]
 
 
@@ -126,9 +126,9 @@ def _link_event(link: FaultyLink, asked_us: int) -> dict[str, Any]:
 
 
 class LinkFaultsAtConnection(Listener):
-    """Replaces the site's list of a node's link faults by the list in the node's first report.
+    """When a node connects, updates the site's list of that node's link faults from the node's first report.
 
-    The two can differ after a reconnection, because the node or the site may have restarted.
+    The site's list may be wrong by then, because the node or the site may have restarted and lost its faults.
     """
 
     def __init__(self) -> None:
@@ -223,8 +223,8 @@ def _report_links_healed(node: NodeId, asked_us: int) -> None:
 async def reset(actor: str, scenario: str = "", forget_keys: ForgetKeys | None = None) -> str:
     """Reset the bank to its initial balances, with empty logs and sessions.
 
-    Each reset increases the bank's incarnation number. It first brings back the nodes that were killed or
-    paused, and needs a majority of each cluster. ``forget_keys`` is called once these have confirmed.
+    A reset begins a new incarnation. It first brings back the nodes that were killed or paused, and it needs
+    a majority of each cluster. ``forget_keys`` is called once those majorities have confirmed the reset.
     """
     experiments().require_reset_allowed()
     await processes.refresh()
@@ -252,7 +252,7 @@ async def _claim_and_reset(actor: str, scenario: str, forget_keys: ForgetKeys | 
 async def _revive_processes() -> None:
     """Bring back the killed and paused nodes before a reset, and wait for them to connect.
 
-    A node that does not come back in time misses the reset, as one on another host would.
+    The reset goes ahead without a node that does not connect in time.
     """
     endings = {
         node: ENDING[state] for node in connections().nodes if (state := processes.state(node)) in ENDING
@@ -268,7 +268,7 @@ async def _revive_processes() -> None:
 def _should_connect(node: NodeId) -> bool:
     """Whether the node's process runs or is starting, so that the node can be expected to connect.
 
-    A process that is ``down`` without a recorded reason has just been restarted.
+    A process that is ``down`` counts as starting if the site knows of no unexpected exit.
     """
     state = processes.state(node)
     return state == "running" or (state == "down" and not processes.reason(node))
@@ -300,9 +300,10 @@ async def _confirm_reset(begin: Callable[[], Awaitable[None]]) -> None:
 
 
 class SealsLeftBehind(Listener):
-    """Deals with nodes that stay sealed after a reset or a restore was interrupted.
+    """Frees the nodes that stay sealed, and so serve nobody, after a reset or a restore was interrupted.
 
-    It completes a reset that the site left unfinished, and unseals the nodes if the command had no effect.
+    If a reset by the site had already sealed a quorum of every cluster, this completes it. Otherwise it
+    unseals the nodes, unless some node has begun the new incarnation.
     """
 
     def __init__(self) -> None:

@@ -35,8 +35,8 @@ forget = _bank.cache_clear
 def topology() -> Topology:
     """The bank's present topology.
 
-    It changes when a cluster is added or retired. Code that keeps a part of it must therefore implement
-    ``Listener.on_topology``.
+    It changes when a cluster is added or retired. Code that caches something from it must therefore refresh
+    that in ``Listener.on_topology``.
 
     Raises:
         ImproperlyConfigured: the file cannot be read; the message names the file and the invalid key.

@@ -1,7 +1,7 @@
 """REST endpoints for the whole bank: leader changes, experiments, performance and faults.
 
-``Views`` lists Paxos views, not Django views: a NEW-VIEW is the message with which a new leader takes over.
-``PrintView`` and ``Performance`` in the summaries name the equivalent commands of the course assignment.
+``Views`` lists Paxos views (leaders' terms), not Django views. Some endpoints' summaries mention
+``PrintView`` or ``Performance``, which are the equivalent commands in the course's assignment.
 """
 
 import asyncio

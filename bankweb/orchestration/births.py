@@ -1,7 +1,8 @@
-"""Which accounts the bank has, and where each began, according to the nodes' reports.
+"""Tells which accounts the bank has, and which cluster opened each, according to the nodes' reports.
 
-A report can be a moment old. That will do for a page or a list. Whoever answers that an account does not
-exist asks the bank's client first, as :func:`bankweb.ledger.lookup.replicas.home_of` does.
+A report may miss an account that was opened a moment ago, which is good enough for a page or a list. Before
+code tells a user that an account does not exist, it must ask the nodes, as
+:func:`bankweb.ledger.lookup.replicas.home_of` does.
 """
 
 import asyncio
@@ -31,9 +32,9 @@ def last_account() -> AccountId:
 
 
 async def fresh_last_account(at_least: AccountId = ACCOUNTS_MAX) -> AccountId:
-    """The bank's highest account.
+    """The highest account id in the bank.
 
-    If the reports show fewer than ``at_least``, each cluster is asked first.
+    If the nodes' latest reports put it below ``at_least``, they may be stale, so each cluster is asked first.
     """
     if last_account() < at_least:
         await asyncio.gather(*map(_ask, topology().cluster_by_id))

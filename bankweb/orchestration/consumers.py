@@ -24,7 +24,10 @@ _log = logging.getLogger(__name__)
 CLOSE_MALFORMED: Final = 4400
 CLOSE_BAD_HELLO: Final = 4401
 CLOSE_TOO_LARGE: Final = 4413
-"""Not the standard's 1009, since Daphne sends only 1000 and the codes from 3000 to 4999."""
+"""The websocket close code for a frame that is too large.
+
+The standard code is 1009, but Daphne can send only 1000 and the codes from 3000 to 4999.
+"""
 HELLO_WITHIN_S: Final = HANDSHAKE_TIMEOUT_S
 
 

@@ -15,7 +15,10 @@ from consensus.protocol.types import NodeId
 from consensus.supervisor.consistent_cut import AccountRow, BankCut, CutError, take_cut
 
 CALLERS_MAX: Final = 20
-"""Maximum number of waiting callers. Cuts are made one at a time, since a node keeps only its latest cut."""
+"""The most requests for an audit's snapshot that may wait. Further requests are refused.
+
+Snapshots are taken one at a time, because a node keeps only its latest one.
+"""
 
 _waiting_callers = 0
 
@@ -41,9 +44,10 @@ async def take(
 
 
 def _reachable_nodes(cluster: Cluster) -> list[NodeId]:
-    """The reachable nodes of a cluster, leader first.
+    """The nodes of a cluster that are connected and up, leader first.
 
-    Nodes in the state ``failed`` are left out. They are cut off from their peers, so they would miss the cut.
+    A node in the state ``failed`` is still connected to the site, but is left out. It hears nothing from its
+    peers, so it would not take part in the snapshot.
     """
     row = cluster_row(cluster)
     reachable = [node for node in row.nodes if node.connected and node.state == "up"]

@@ -39,9 +39,9 @@ _COMPATIBLE_KINDS: Final = frozenset((BENCHMARK, REDISTRIBUTION))
 
 
 class Experiment(NamedTuple):
-    """An experiment.
+    """An activity that reserves the live bank.
 
-    ``what`` is one of the kinds above. ``path`` is the URL path of its page, which also identifies it.
+    ``what`` is its kind, such as "benchmark". ``path`` is the URL path of its page, which also identifies it.
     """
 
     what: str
@@ -56,10 +56,10 @@ class Experiments:
     def __init__(self) -> None:
         self.holders: list[Experiment] = []
         self.commands: dict[Experiment, str] = {}
-        """The shell commands that held the bank at the last look, with their ids."""
+        """The shell commands that were using the live bank when the site last checked, each with its id."""
         self._waiting: list[tuple[Experiment, asyncio.Future[None]]] = []
         self._claims: dict[Experiment, ExperimentLock] = {}
-        """The lock of each running experiment, which keeps shell commands out."""
+        """The lock that each running experiment holds, so that shell commands cannot use the bank."""
         self._started_scenarios: set[Experiment] = set()
         self._poll_timer: asyncio.TimerHandle | None = None
 
@@ -79,7 +79,10 @@ class Experiments:
             raise Problem("conflict", f"{detail}: wait until it is over, or end it")
 
     def require_reset_allowed(self) -> None:
-        """Check that no experiment prevents a reset. A scenario may reset the bank before its first step."""
+        """Raise a Problem if an experiment is using the live bank, since a reset would disturb it.
+
+        A scenario that has not begun its first step is exempt, because it resets the bank itself.
+        """
         for holder in self.holders:
             if holder.what != SCENARIO or holder in self._started_scenarios:
                 advice = f"end it ({holder.path}) or wait until it is over, then reset"
@@ -171,7 +174,7 @@ class Experiments:
         self._poll_timer = asyncio.get_running_loop().call_later(POLL_S, self._start_queued)
 
     def look_for_commands(self) -> None:
-        """Announce the shell commands that have taken or released the bank since the last look."""
+        """Check which shell commands use the live bank, and tell the pages if any have begun or ended."""
         before = self.commands
         self.commands = {
             Experiment(about["what"], about["title"], _page_of_command(about["id"])): about["id"]

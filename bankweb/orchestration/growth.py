@@ -26,7 +26,7 @@ from consensus.supervisor.growth import NO_RESIZING_ON_HOSTS, commands_for_hosts
 
 POLL_S: Final = 0.2
 REPORTS_WAIT_S: Final = 5.0
-"""How long the answer waits for the new nodes to report to the site."""
+"""After a cluster is added, how long the HTTP response waits for its nodes to report to the site."""
 KEY: Final = OpenApiParameter(
     "Idempotency-Key",
     {"type": "string", "minLength": 1, "maxLength": KEY_BYTES_MAX, "pattern": r"^[ -~]+$"},
@@ -49,7 +49,7 @@ def refusal() -> str:
 
 
 def why_no_resizing() -> str:
-    """Like :func:`refusal`, for changing a cluster's number of nodes."""
+    """Why the site cannot change the number of nodes in this bank's clusters; "" if it can."""
     if not processes.has_supervisor():
         return NO_RESIZING_ON_HOSTS
     status = processes.growth()
@@ -81,7 +81,10 @@ async def add_for(request: HttpRequest, size: int = 0) -> ClusterId:
 
 
 async def add_cluster(actor: str, key: str = "", owner: str = "", size: int = 0) -> ClusterId:
-    """Add a cluster, or complete the one that is half added. ``key`` is an Idempotency-Key of ``owner``."""
+    """Add a cluster, or finish adding one if that was interrupted. Return the cluster's id.
+
+    ``key`` is the request's Idempotency-Key, and ``owner`` is the user whom that key belongs to.
+    """
     hashed_key = hashlib.sha256(f"{owner}\n{key}".encode()).hexdigest()[:32] if key else ""
     arguments: dict[str, ClusterId] = {}
 

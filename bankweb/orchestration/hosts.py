@@ -49,7 +49,7 @@ def waiting_nodes() -> list[NodeId]:
 
 
 def sealed_nodes() -> dict[NodeId, str]:
-    """The connected nodes that a reset or a restore has sealed, each with the title of that command."""
+    """The connected nodes that are sealed, each with the title of the reset or restore that sealed it."""
     statuses = {node: connections().nodes[node].status for node in connections().connected()}
     return {node: each["sealed"] for node, each in statuses.items() if each.get("sealed") and each["formed"]}
 

@@ -18,15 +18,18 @@ from typing import Final
 
 CHECK_INTERVAL_S: Final = 0.25
 SILENT_S: Final = 3.5
-"""The silence timeout: 1 s between reports, plus 2 s of delay, plus 0.5 s for transport."""
-WATCHED_SILENT_S: Final = 2.5
-"""The shorter timeout that applies while a user watches a live page.
+"""A node that has not reported for this long counts as down.
 
-Nodes then report at least twice a second.
+That allows 1 s between reports, 2 s for a report that is late, and 0.5 s for the network.
+"""
+WATCHED_SILENT_S: Final = 2.5
+"""Replaces :data:`SILENT_S` as the timeout for a silent node while a user watches a live page.
+
+It can be shorter, because nodes then report at least twice a second.
 """
 SLOW_NODE_TIMEOUT_S: Final = 2 * SILENT_S
 SLOW_NODE_PERIOD_S: Final = 60.0
-"""How long a slow node keeps the longer timeout."""
+"""After a node has reported late, :data:`SLOW_NODE_TIMEOUT_S` is its timeout for this long."""
 
 
 class UnblockedClock:
@@ -58,7 +61,7 @@ class Pulse:
     def __init__(self) -> None:
         self._last_report_s = 0.0
         self._slow_at_s = -SLOW_NODE_PERIOD_S
-        """When the node was last slow. The initial value is too far in the past to count as recent."""
+        """When the node last reported late. The initial value is so far in the past that it has no effect."""
 
     def beat(self, now_s: float, silent_s: float = SILENT_S) -> None:
         """Record a message from the node.
@@ -71,7 +74,10 @@ class Pulse:
         self._last_report_s = now_s
 
     def restart_timeout(self, now_s: float) -> None:
-        """Restart the timeout without a report. Used while the node is paused or stopped on purpose."""
+        """Restart the node's timeout as if it had just reported.
+
+        This keeps a node that is paused or stopped on purpose from being taken for a lost one.
+        """
         self._last_report_s = now_s
 
     def is_silent(self, now_s: float, silent_s: float = SILENT_S) -> bool:

@@ -37,7 +37,10 @@ LOOK_UP_PAUSE_S: Final = 0.5
 CLOSE_RETIRED: Final = 4404
 CLOSE_REPLACED: Final = 4409
 CLOSE_SILENT: Final = 4410
-"""Websocket close codes: the node has left the bank, has opened a newer connection, or is silent."""
+"""The codes with which the site closes a node's websocket.
+
+In order, they mean that the node has left the bank, has opened a newer connection, or no longer reports.
+"""
 _DEFAULT_DETACH_REASON: Final = "its control connection ended"
 
 type Send = Callable[[bytes], Awaitable[None]]
@@ -77,7 +80,7 @@ class NodeView:
     def __init__(self, node: NodeId) -> None:
         self.node = node
         self.life = 0
-        """The highest generation number with which this node has connected.
+        """The highest *life* (generation number) with which this node has connected.
 
         The number increases when a lost machine is replaced, so that the old process can be refused.
         """
@@ -107,7 +110,10 @@ class NodeConnections:
         connections, since a node of any bank could open one.
         """
         self.is_first_site: bool | None = None
-        """Whether the nodes dial this site as their first; None until one has."""
+        """Whether this site is the first in the nodes' list of sites; None until a node has connected.
+
+        A bank may have several sites, and each node connects to all of them.
+        """
         self.bad_frames = 0
         self.audit_cut_lock = asyncio.Lock()
         self.silence_clock = UnblockedClock()
@@ -119,7 +125,10 @@ class NodeConnections:
         self._detail: dict[str, int] = {"level": 0}
 
     async def follow_topology(self) -> None:
-        """Take up the bank's present list of clusters, and the addresses of replaced nodes."""
+        """Ask the nodes for the bank's present topology, and tell the listeners if it has changed.
+
+        The connections of nodes that have left the bank are closed.
+        """
         async with self._look_up_lock:
             if not await look_up(self.identity):
                 return

@@ -32,7 +32,7 @@ STATUS_TIMEOUT_S: Final = 1.0
 STEADY_S: Final = 15.0
 """A restarted process counts as healthy once it has run this long.
 
-If its disk were still full, the process would have exited again by then.
+A process that exited because its disk was full, and still has no room, would have exited again by then.
 """
 
 _states: dict[NodeId, str] = {}
@@ -44,7 +44,10 @@ An entry is removed once the restarted process has run for STEADY_S, or when it 
 _growth: GrowthStatus | None = None
 _asked_at = 0.0
 _action_count: Counter[NodeId] = Counter()
-"""The completed actions on each node. A status that was requested before one of them is out of date."""
+"""The number of completed actions, such as kills, on each node's process.
+
+If it changes while the supervisor is being asked for the states, the answer for that node is ignored.
+"""
 
 
 def _socket_path() -> Path:

@@ -26,11 +26,14 @@ _NO_SUPERVISOR: Final = (
 )
 
 background_work: dict[str, Callable[[], object]] = {}
-"""Work that does not use the live bank, but would end with this process, and whether it is in progress."""
+"""Background work that keeps the bank from starting over, because the site's restart would end it.
+
+Each key is a title, such as "a benchmark". Its value is a function that says whether such work is running.
+"""
 
 
 def droppable() -> tuple[ClusterId, ...]:
-    """The clusters that starting over would drop, as of the last ``processes.refresh``."""
+    """The added clusters that would be gone if the bank were replaced, as the supervisor last reported."""
     status = processes.growth()
     return status.droppable if status else ()
 

@@ -20,7 +20,7 @@ type Document = dict[str, Any]
 """A JSON object whose members vary."""
 type Time = Annotated[datetime.datetime, Meta(tz=True)]
 type IsoTime = Annotated[str, Meta(extra_json_schema={"format": "date-time"})]
-"""A time as ``isoformat()`` writes it, with ``+00:00`` where a :data:`Time` has ``Z``."""
+"""A time as the text that ``isoformat()`` writes. UTC is ``+00:00`` here, but ``Z`` in a :data:`Time`."""
 type Ballot = Annotated[list[int], Meta(min_length=2, max_length=2, extra_json_schema={"example": [1, 1]})]
 """A Paxos ballot: ``[round, node]``."""
 
@@ -35,7 +35,7 @@ BY_NAME: Final[dict[str, type[Body]]] = {}
 _ERROR_PATH: Final = re.compile(r" - at `\$([^`]*)`\Z")
 """Matches the path at the end of a msgspec error message, such as ``.items[3].sender``."""
 _ERROR_PATH_PART: Final = re.compile(r"\.(\w+)|\[(\d+)\]", re.ASCII)
-"""Matches one part of that path: a member name or a list index."""
+"""Matches one part of the path in a msgspec error message: ``.name`` or ``[index]``."""
 
 
 def about(text: str) -> Meta:

@@ -14,9 +14,9 @@ FORM_OVERHEAD_BYTES: Final = 16 << 10
 
 
 class LimitedFileInput(forms.FileInput):
-    """Django's ``FileInput`` with the limit as its hint.
+    """Django's ``FileInput``, with a hint that shows the size limit.
 
-    Without JavaScript, the server refuses an oversized file after it is sent.
+    A script checks the size before the upload. Without JavaScript, the server refuses an oversized file.
     """
 
     def render(self, name: str, value: Any, attrs: Any = None, renderer: Any = None) -> SafeString:

@@ -107,7 +107,10 @@ class ProblemDocument(msgspec.Struct):
 
 
 def encodable(text: str) -> str:
-    """Escape the bytes of a path that is not UTF-8, which no page or JSON document could hold."""
+    """Escape the characters of ``text`` that UTF-8 cannot encode, so that a page or JSON can hold it.
+
+    Such characters (lone surrogates) come from file paths that are not valid UTF-8.
+    """
     return text.encode(errors="backslashreplace").decode()
 
 
@@ -154,10 +157,10 @@ class Problem(Exception):
 
 
 class Unanswered(Problem):
-    """A command was sent, and no answer came, so it may or may not have been carried out.
+    """A node or the supervisor did not answer a command, so it may or may not have been carried out.
 
-    Its status is 503, which says that nothing was done. A caller whose command changes something must
-    therefore report it with another status.
+    This problem has the status 503, which tells a client that nothing was done. That is true only of a read.
+    So code that sends a command that changes something must catch this, and report another status.
     """
 
     def __init__(self, detail: str) -> None:

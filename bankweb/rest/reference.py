@@ -19,7 +19,7 @@ _LIMITS: Final = {
 
 
 class Example(NamedTuple):
-    """The route that a chapter of the API's reference features, and the picture to draw beside it."""
+    """The route that a chapter of the API's reference shows as its example, and the picture beside it."""
 
     route_id: str
     title: str

@@ -1,8 +1,9 @@
-"""The field ``retry``, which tells a program how to go on with a payment. A wrong value pays twice.
+"""Computes the response field ``retry``, which tells a program whether and how to retry a payment.
 
-A repeat under the same key is always safe. A new key is safe only if the transaction has not paid and never
-will. ``no`` is always safe, and does not mean unpaid. No value is stored: each is worked out when the site
-answers, because a restore changes what is true.
+A wrong value could make the program pay twice. ``same_key`` (repeat under the same Idempotency-Key) is always
+safe. ``new_key`` is safe only if the transaction has not paid and never will. ``no`` is always safe, and does
+not mean that nothing was paid. The value is never stored with an answer, because restoring a backup can
+change which one is right.
 """
 
 from collections.abc import Iterable
@@ -37,7 +38,7 @@ _ENDS_OF_A_BULK: Final = NEVER_LEARNED | {RESTORED, RESET, OTHER_BANK, RESUMED, 
 
 
 def after_outcome(outcome: str, reason: str | None, *, has_key: bool, is_item: bool) -> Retry:
-    """The ``retry`` for the outcome of one transaction. ``is_item`` says that it is part of a batch."""
+    """The response field ``retry`` for one transaction's outcome. ``is_item`` says that it is in a batch."""
     if outcome == ABORTED:
         return NEW_KEY if reason in WORTH_ANOTHER_TRY else NO
     if outcome == REFUSED and is_item:  # its batch keeps the key, and would repeat the refusal
@@ -63,9 +64,10 @@ def after_bulk(reason: str | None, *, is_running: bool, has_work_left: bool) -> 
 
 
 def after_error(request: HttpRequest, status: int) -> Retry | None:
-    """The ``retry`` of an error response; None for a request that cannot pay.
+    """The field ``retry`` of an error response; None for a request that cannot pay.
 
-    Without a key, only a 503 proves that nothing was paid.
+    A request without an Idempotency-Key is told to retry only after a 503, the one server error that proves
+    that nothing was paid.
     """
     if request.method != "POST" or f"{request.path_info.rstrip('/')}/" not in settings.PAYING_PATHS:
         return None

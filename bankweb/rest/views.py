@@ -27,7 +27,7 @@ class BankView(APIView):
     checks no permissions, since :mod:`bankweb.identity.gate` has done that.
 
     DRF exempts its views from CSRF checks. Here, a request with a session needs a CSRF token, like a form.
-    :mod:`bankweb.identity.gate` exempts requests that carry the bank's API token.
+    :mod:`bankweb.identity.gate` exempts requests that carry a valid API token.
     """
 
     view_is_async = True
@@ -40,8 +40,8 @@ class BankView(APIView):
     def head(self) -> Any:
         """Answer HEAD with the handler for GET.
 
-        Django would store that method on the view, a reference cycle that only the garbage collector can
-        free.
+        This is a property because Django would otherwise store the bound method ``get`` on the view. That
+        would be a reference cycle, which only the garbage collector can free.
         """
         return self.get
 

@@ -29,7 +29,7 @@ from consensus.supervisor.process_lifetime import make_die_with_parent_hook
 QUEUE_MAX: Final = 20
 OUTPUT_BYTES_MAX: Final = 32 << 20
 STDERR_LINES_MAX: Final = 40
-"""The number of final stderr lines that explain a failure."""
+"""How many of a command's last lines on stderr are kept, to explain why it failed."""
 STOP_S: Final = 15.0
 """How long to wait for a process to exit after SIGTERM."""
 WITHDRAWN: Final = "the site's database did not store it in time, so it was not run"
@@ -83,7 +83,7 @@ class Processes[Row: models.Model]:
         raise NotImplementedError
 
     async def require_possible(self, row: Row) -> None:
-        """Called when the run has its turn. If this raises a Problem, the run fails without a process."""
+        """A last check before a queued run starts. If this raises a Problem, the run fails instead."""
 
     def on_start(self, row: Row) -> None:
         """Called just before the process starts."""
@@ -92,10 +92,10 @@ class Processes[Row: models.Model]:
         """Called when the process has exited, before the run ends. Not called if the site is stopping."""
 
     def on_end(self, row: Row) -> None:
-        """Called when the process has exited."""
+        """Called when the run's process has ended, for whatever reason."""
 
     def extra_fields(self, row: Row) -> dict[str, Any]:
-        """Fields of the row to store when the run ends, in addition to its progress."""
+        """Further fields of ``row`` to store when the run ends, besides its status and progress."""
         return {}
 
     async def failure_of(self, row: Row, result: dict[str, Any], status: int) -> str:

@@ -179,7 +179,7 @@ class Records[Row: models.Model]:
             raise Http404(problem.detail) from problem
 
     async def newest(self, limit: int, before: int | None = None) -> list[Row]:
-        """The newest runs, with the ``figures`` in place of the deferred fields.
+        """The newest runs. Their large fields are not loaded, except for the values that ``figures`` selects.
 
         If ``before`` is given, only runs with a smaller id are returned.
         """

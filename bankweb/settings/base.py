@@ -85,18 +85,27 @@ BANK_ACTOR = "local"
 BODY_BYTES_MAX = 4 << 20
 """The size limit of a request body. A larger body is refused with 413."""
 UPLOAD_BYTES_MAX = 192 << 20
-"""The size limit of an upload, which is spooled to disk. A full automatic recording has 160 MiB."""
+"""The size limit of an upload, which is spooled to disk.
+
+It leaves room for the largest recording that the site makes automatically, which has 160 MiB.
+"""
 UPLOAD_PATHS = ("/api/recordings/", "/recordings/upload/", "/books/")
 """The paths for which ``UPLOAD_BYTES_MAX`` applies instead of ``BODY_BYTES_MAX``."""
 PAYING_PATHS = ("/api/transactions/", "/api/transactions/batch/", "/api/transactions/bulk/", "/api/accounts/")
-"""Every error of a POST to one of these says how to retry, even if no view was reached."""
+"""The REST paths at which a POST runs a transaction.
+
+Every error response to such a POST has the field ``retry``, even if the request never reached its view.
+"""
 KEY_HOURS = 24
 KEPT_KEYS_MAX = 5_000_000
 KEPT_REFERENCES_MAX = 1_000_000
 KEPT_TRANSACTIONS_MAX = 20_000
-"""Maximum number of stored single transactions, for forms and for REST each. The oldest are deleted first."""
+"""How many transactions the site's database keeps. The oldest are deleted first.
+
+The limit applies separately to those from web forms and those from the REST API.
+"""
 KEPT_BATCHES_MAX = 200
-"""Maximum number of stored batches that had no Idempotency-Key."""
+"""How many REST batches without an Idempotency-Key the site's database keeps."""
 AUDIT_ROWS_MAX = 100_000
 BANK_AMBIENT = os.environ.get("PAXOS_BANK_AMBIENT", "")
 if BANK_AMBIENT not in ("", "on", "off", "fresh"):

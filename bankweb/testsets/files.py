@@ -46,7 +46,10 @@ class Sizes(msgspec.Struct, frozen=True):
 
     @classmethod
     def at_first(cls, bank: Topology) -> Sizes:
-        """The sizes of ``bank``, counting only its initial clusters. Added ones own nothing after a reset."""
+        """The sizes of ``bank``, counting only the clusters that it began with.
+
+        A test set starts with a reset, after which clusters that were added later own no accounts.
+        """
         return cls.of(msgspec.structs.replace(bank, clusters=bank.first_clusters))
 
     def topology(self) -> Topology:

@@ -42,7 +42,10 @@ from consensus.trace.events import plain_topology
 
 ROWS_MAX: Final = 60
 UNCOMMITTED_ROWS_MAX: Final = 300
-"""After the first ``ROWS_MAX`` commands, only unsuccessful ones are listed, up to this many."""
+"""The most unsuccessful commands of a test set that its page lists after the first ``ROWS_MAX`` commands.
+
+Successful commands are not listed beyond that point.
+"""
 BALANCES_MAX: Final = 60
 """How many accounts of a set are listed with their balances."""
 SETS_MAX: Final = 50
@@ -243,9 +246,9 @@ async def _context(run: Run) -> dict[str, Any]:
 
 
 def _subject(course_set: TestSet, run: Run) -> str:
-    """What one of the course's sets tests; "" if the live bank's size does not suit the set.
+    """A phrase for what one of the course's test sets tests; "" if the live bank's size does not suit it.
 
-    The live bank keeps its size, so a set that needs a larger bank tests something else on it.
+    The live bank is not resized for a set. On a bank of another size, the phrase might not be true.
     """
     is_as_written = not run.on_show or stills.is_written_for(course_set, files.Sizes.at_first(run.topology))
     return stills.SUBJECTS[course_set.number] if is_as_written else ""

@@ -100,7 +100,7 @@ class Run:
 
     @property
     def experiment(self) -> Experiment:
-        """The claim that gives this run exclusive use of the live bank."""
+        """The experiment under which this run reserves the live bank."""
         return Experiment(TESTSET, f"Test set {self.name}", reverse("testset", args=[self.id]))
 
     @property

@@ -37,14 +37,17 @@ _log = logging.getLogger(__name__)
 STORED_RUNS_MAX: Final = 20
 """Maximum number of stored runs. The oldest one that is not in use is deleted first."""
 STORED_COMMANDS_MAX: Final = 300_000
-"""Maximum number of commands across all runs; with their reports that is about 200 MB."""
+"""The most commands that all stored runs may have together. With their results, they take about 200 MB."""
 DEVIATIONS_MAX: Final = 20
 PARALLEL_PARSES_MAX: Final = 2
 """How many files may be parsed at the same time. Others wait."""
 IDLE_S: Final = 900.0
 """A private bank is stopped after this time without use; the next set starts another."""
 LIVE_BANK_IDLE_S: Final = 120.0
-"""The idle timeout for the live bank. It is shorter, because others may be waiting to reserve it."""
+"""A run that has not used the live bank for this long releases it.
+
+This is shorter than :data:`IDLE_S` for a private bank, because others may be waiting for the live bank.
+"""
 PRINT_WIDTH: Final = 100_000
 """The console width for the Print functions. It is so large that no line is wrapped."""
 FUNCTIONS: Final = ("printbalance", "printdb", "printview", "printlog", "performance")
@@ -64,9 +67,12 @@ class Runs:
         self._last_run_number = 0
         self._idle_timer: asyncio.TimerHandle | None = None
         self._sets = Jobs("run of test sets")
-        """The set or the PrintReshard of each run, by the run's number."""
+        """The background task that runs a set or PrintReshard for each run, by the run's id."""
         self._chores = Jobs("upkeep of test sets")
-        """Writes and stops of banks. Unlike a set, they are completed when the site stops."""
+        """The background tasks that store runs on disk or stop banks.
+
+        When the site stops, it waits for these tasks, whereas it cancels a running set.
+        """
         self._parse_semaphore = asyncio.Semaphore(PARALLEL_PARSES_MAX)
         self._write_turn = asyncio.Lock()
 

@@ -25,10 +25,7 @@ SUBJECTS: Final = {
     14: "A long load",
     15: "Five clusters of five",
 }
-"""What each of the course's test cases tests, by its number.
-
-This holds only for the sets of the built-in file.
-"""
+"""A phrase for what each test set in the course's built-in file tests, by the set's number."""
 POINTS: Final = {
     1: (1, "One round of Paxos commits a transfer."),
     2: (3, "One node of three must not commit alone."),
@@ -71,7 +68,10 @@ def is_course(sets: Sequence[TestSet], sizes: Sizes) -> bool:
 
 
 def title_of(test_set: TestSet, sizes: Sizes) -> str:
-    """A set's number, and its subject if it is one of the course's, on the bank that it was written for."""
+    """A test set's title: "Test set 3", followed by what it tests if that is known.
+
+    It is known for the course's own sets, if ``sizes`` are those that the set was written for.
+    """
     is_known = test_set in _course_sets() and is_written_for(test_set, sizes)
     return f"Test set {test_set.number}" + (f": {SUBJECTS[test_set.number].lower()}" if is_known else "")
 

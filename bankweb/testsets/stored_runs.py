@@ -57,9 +57,9 @@ class StoredRows(msgspec.Struct, frozen=True, tag="rows"):
 class StoredResult(msgspec.Struct, frozen=True, tag="end"):
     """The last record of a set that was run or skipped. ``sizes`` describes the bank that it ran on.
 
-    A skipped set has no ``report``. ``guess`` is the visitor's prediction of the results.
-    ``deviations`` is None if the set was not judged. ``added`` has the nodes of each cluster that
-    began without accounts; releases up to 0.8 did not store them.
+    A skipped set has no ``report``. ``guess`` is the visitor's prediction of the results. ``deviations`` says
+    where the results broke the course's rules, and is None if that was not checked. ``added`` has the nodes
+    of each cluster that began without accounts; releases up to 0.8 did not store them.
     """
 
     sizes: Sizes
@@ -70,7 +70,10 @@ class StoredResult(msgspec.Struct, frozen=True, tag="end"):
 
 
 Record = StoredRun | StoredSets | StoredRows | StoredResult
-"""To keep old files readable, later releases may only add fields with defaults and new kinds of record."""
+"""Any record in the file of a run.
+
+To keep old files readable, later releases may only add fields with defaults and new kinds of record.
+"""
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder(Record).decode
 

@@ -16,9 +16,9 @@ NAMED_MAX: Final = 6
 
 
 class Outline(NamedTuple):
-    """A summary of a test set at its worst moment, when the most clusters had no majority.
+    """A summary of a test set. It shows the moment at which the most clusters had no majority.
 
-    Among equal moments, it is the one with the most nodes ``down``.
+    If there are several such moments, it shows the one with the most nodes ``down``.
     """
 
     clusters: list[tuple[int, ...]]

@@ -40,7 +40,7 @@ def stylesheets(*names: str) -> SafeString:
 
 @register.simple_tag
 def figure(name: str, *value: Any) -> SafeString:
-    """An entry of a ``<dl>``. The parts of ``value`` are joined by spaces."""
+    """A labelled value for a ``<dl>``: ``name`` is the label. The parts of ``value`` are joined by spaces."""
     return format_html("<div><dt>{}</dt><dd>{}</dd></div>", name, " ".join(map(str, value)))
 
 
@@ -58,7 +58,7 @@ def dated(at: datetime) -> SafeString:
 
 @register.simple_tag
 def bank_option() -> str:
-    """The option with which a command finds this site's bank."""
+    """The command-line option that points a command at this site's bank, such as ``--bank var``."""
     if settings.BANK_SEPARATE_NODES:
         return f"--topology {project.shell_path(settings.BANK_TOPOLOGY)}"
     return f"--bank {project.shell_path(settings.BANK_DATA)}"
@@ -91,11 +91,12 @@ def miniature(
     notes: Mapping[int, str] | None = None,
     first: int = 1,
 ) -> dict[str, Any]:
-    """A bank as the stage draws it, without logs and messages. The nodes in ``hit`` are drawn as down.
+    """A small picture of a bank as the stage draws it, without logs and messages.
 
-    ``clusters`` has the ids of each cluster's nodes, or is a number of clusters with ``nodes`` each. Without
-    it and ``hit``, the live bank is drawn as it is now. ``notes`` has a word to pin on some of the nodes.
-    ``first`` is the number of the first cluster.
+    ``clusters`` has the node ids of each cluster, or is a number of clusters that have ``nodes`` nodes each.
+    By default, the live bank's clusters are drawn. The nodes in ``hit`` are drawn as down; for the live bank,
+    the default is those that are down now. ``notes`` has a word to show at some of the nodes, and ``first``
+    is the number of the first cluster.
     """
     leaders = None
     ids: Iterable[int] = count(first)

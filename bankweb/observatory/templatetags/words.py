@@ -35,7 +35,7 @@ def with_code(prose: str) -> SafeString:
 
 @register.filter
 def rate(per_second: object) -> str:
-    """A benchmark's rate, rounded as in its sentences and reports. A dry run has none."""
+    """Format a benchmark's rate, rounded as in its reports. A missing rate becomes a dash."""
     return number(per_second) if isinstance(per_second, int | float) else "\N{EN DASH}"
 
 

@@ -29,7 +29,7 @@ COMMANDS: Final = {
     for _, name, is_package in pkgutil.iter_modules(cli.__path__)
     if name not in cli.SHARED
 }
-"""The module of each command."""
+"""Maps the name of each command in :mod:`consensus.cli` to the module that implements it."""
 
 
 def summary_of(command: str) -> str:
@@ -86,11 +86,14 @@ _FROM_THE_SITE: Final[dict[str, Callable[[Options], tuple[object, ...]]]] = {
     "maelstrom": lambda options: (default_data_folder(), _page_writer(options)),
     "simulate": lambda options: (_link_to_moves, _link_to_run),
 }
-"""The further arguments of a command's ``main``, since ``consensus`` cannot import the site."""
+"""For the commands that need something from the site, a function that returns those extra arguments.
+
+They are passed to the command's ``main``, because code in ``consensus`` must not import the site.
+"""
 
 
 class _Finder(PathEntryFinder, Loader):
-    """Finds the modules of ``FOLDER``: those of :data:`COMMANDS`, and the files."""
+    """An import hook that finds the files in ``commands/``, and makes a module for each of ``COMMANDS``."""
 
     def __init__(self, path: str) -> None:
         if Path(path) != FOLDER:
