@@ -55,7 +55,10 @@ from consensus.simulation.node import FAR_US
 from consensus.simulation.wait_die import WaitDie
 
 STEPS_MAX: Final = 30_000
-"""Replica steps in one sandbox, heartbeats included. They take about a second."""
+"""The most replica steps that one sandbox may run before it refuses to go on.
+
+A step is one input to a replica, such as a heartbeat. This many steps take about a second to compute.
+"""
 _FUNDING: Final = b"funding".ljust(16, b".")
 _SEGMENT_BYTES: Final = 8_192
 _SETTLE_MS: Final = 10
@@ -64,7 +67,10 @@ SENT_EARLY: Final[dict[str, type[Message]]] = {
     "accepted-on-disk": Accepted,
     "decision-on-disk": TxDecision,
 }
-"""For each rule that can be switched off, the message that is then sent before its disk write finishes."""
+"""For each safety rule about disk writes, the type of message that the rule holds back until the write.
+
+With the rule switched off, a node sends such a message before the write has finished.
+"""
 
 
 class Bank(ManualCluster):
@@ -75,7 +81,7 @@ class Bank(ManualCluster):
     """
 
     policy = WaitDie
-    """It forms no convoys, and so shows plain two-phase commit."""
+    """The rule against deadlocks. Wait-die forms no convoys, so the sandbox shows plain two-phase commit."""
 
     def __init__(self, shape: Shape, rule: str = "", variant: str = "") -> None:
         self.shape = shape
@@ -92,18 +98,18 @@ class Bank(ManualCluster):
         They are kept here because a replica forgets them when it becomes leader.
         """
         self.notes: list[Note] = []
-        """What has happened since the caller last replaced this list."""
+        """What the nodes have done, such as writes and replies, since the caller last reset this list."""
         self.arrivals: dict[Trip, int] = {}
-        """The messages that have arrived since the caller last cleared this, each with its time."""
+        """The arrival time of each message that was delivered since the caller last cleared this dict."""
         self.ignored: list[Fact] = []
         """Caption facts about messages that were ignored as duplicates or as too late.
 
         The caller clears the list.
         """
         self.taken: dict[tuple[NodeId, Request], int] = {}
-        """The transfers that a node has received but not run yet, each with its arrival time.
+        """The arrival time of each transfer that a node has received, but has not run or refused at once.
 
-        The caller clears this.
+        The caller clears this dict at each beat.
         """
         self.stale_maps: dict[int, Obstacle] = {}
         """By request number: a participant's answer that some of the request's accounts have moved away.
@@ -111,27 +117,34 @@ class Bank(ManualCluster):
         It is kept until the request is refused, to explain the refusal.
         """
         self.ahead: dict[ClusterId, BankState] = {}
-        """The state of the replica that has applied the most, even if its process has died since."""
+        """For each cluster, the newest state that any replica has reached, even one that has died since."""
         self.on_disk: dict[NodeId, dict[Slot, Mark]] = {}
-        """For each node that is down or has a stalled disk, how each slot of its stored log is drawn."""
+        """For each node that is down or has a stalled disk, the drawing data of the log on its disk."""
         self.replaced: dict[tuple[NodeId, Slot], bytes] = {}
         """Values that a node had accepted, and has given up for another."""
         self.named: list[AccountId] = []
-        """The accounts that moves have named, the most recent last."""
+        """The accounts that the visitor's moves have named, the most recent last.
+
+        The picture takes the accounts to show from this list.
+        """
         self.acceptors: dict[tuple[NodeId, Slot], set[NodeId]] = {}
-        """The acceptances that a leader has counted for a slot. It forgets them when it applies the slot."""
+        """By leader and slot: the nodes whose acceptances the leader has counted.
+
+        They are kept for the picture, because the leader forgets them when it applies the slot.
+        """
         self.effective: set[tuple[ClusterId, Slot, str]] = set()
         """The log entries that took a lock, paid or froze accounts, as (cluster, slot, request's letter).
 
         A freeze has "" as its letter.
         """
         self.confirmed: dict[tuple[Ballot, int], bool] = {}
-        """By ballot and batch number: whether an account of the batch was locked at the source's leader.
+        """Whether a migrating batch had a locked account when the destination last confirmed its copy.
 
-        It is noted each time the destination confirms that it has logged the copy.
+        The key is the ballot of the source's leader, and the batch's number. Captions use this to explain why
+        the source sends the copy again.
         """
         self.batches = 0
-        """How many moves of accounts were asked for."""
+        """How many migrations the visitor has asked for. This also numbers their batches."""
         self.crashes: Counter[NodeId] = Counter()
         self.leader_crashes: Counter[ClusterId] = Counter()
         self.votes: Counter[tuple[ClusterId, bool]] = Counter()
@@ -144,10 +157,14 @@ class Bank(ManualCluster):
         self.lost_in_the_crash: dict[NodeId, dict[Slot, bytes]] = {}
         """What a node had not written when it last died."""
         self.last_slot_found: dict[NodeId, Slot] = {}
-        """The end of a node's log when it last started."""
+        """For each node, the last slot that it found in its log when it last started."""
         self.watches_disks = False
         self.sent_early: dict[NodeId, Message] = {}
-        """By node, the message that has overtaken its write. That write is held up until time passes."""
+        """For each node, a message that it has sent before the disk write that should precede it.
+
+        That write is held back until simulated time next advances, so that the visitor can crash the node
+        first.
+        """
         self.unlocked_by_hand: set[NodeId] = set()
         self._early_kind = SENT_EARLY.get(rule)
         self._values: dict[tuple[NodeId, Slot], bytes] = {}
@@ -162,7 +179,7 @@ class Bank(ManualCluster):
         return (Unchecked if self.watchman else Checker)(topology, cluster, self.whole)
 
     def _open(self) -> None:
-        """Open the client's session in every cluster, and give the accounts their balances."""
+        """Open the client's session in every cluster, and set up the accounts' starting balances."""
         surplus = {
             account: self.topology.initial_balance - balance
             for account, balance in self.shape.balances.items()
@@ -250,10 +267,10 @@ class Bank(ManualCluster):
         return self.nodes[node].up and not self.nodes[node].disk.dirty
 
     def deposes(self, trip: Trip) -> bool:
-        """Whether the message ``trip`` will make an old leader step down.
+        """Whether delivering ``trip`` will make its receiver step down as leader.
 
-        That is so if it is a heartbeat or a similar notice of a leader with a higher ballot, and can get
-        through.
+        That is so if the message is a heartbeat or a similar notice from a leader with a higher ballot, and
+        no fault keeps it from arriving.
         """
         target = self.nodes[trip.target].replica
         return (
@@ -557,7 +574,7 @@ class Bank(ManualCluster):
         self.kill(node)
 
     def write_checkpoint(self, node: NodeId) -> None:
-        """Make ``node`` write a whole checkpoint now, as it would after many more slots."""
+        """Make ``node`` write a checkpoint now, from start to finish, although none is due yet."""
         sim_node, replica = self.nodes[node], self.replica(node)
         replica.checkpoints._begin(is_full=False)
         sim_node.capture = replica.ctx.out.checkpoint
@@ -619,9 +636,12 @@ def _confirms_a_copy(message: Message) -> TypeGuard[MoveReply | MoveActivate]:
 def _revive_overtaken_requests(paxos: Paxos) -> None:
     """Patch ``paxos`` so that a new leader proposes all reported values again, as in textbook Paxos.
 
-    To keep primary order, the real bank drops an old leader's values that a later leader has overtaken. The
-    sandbox drops them only if one holds a decision or an end record of two-phase commit. Reviving a mere
-    transfer is no worse than a request that arrives late, and saved links depend on it for their beats.
+    To keep primary order, the real bank drops an old leader's value if an earlier slot holds a value of a
+    newer leader. The sandbox drops such *overtaken* values only if one holds a decision or an end record of
+    two-phase commit.
+
+    An overtaken transfer may be proposed again, because that is like a request that arrives late. Dropping it
+    would change the beats that links saved with earlier releases show.
     """
     in_primary_order = paxos._in_primary_order
 

@@ -17,7 +17,10 @@ from consensus.wording import listed
 
 CARDS_MAX: Final = 4
 _DEADLINE_NEAR: Final = 0.9
-"""A deadline is drawn only once less than this share of its time is left. That happens only after a fault."""
+"""A countdown to a timeout is drawn only once at most this share of the timeout is left.
+
+Without a fault, transfers and migrations finish sooner, so they show no countdown.
+"""
 _REFUSALS: Final = {
     Refusal.NOT_LEADER: "not the leader",
     Refusal.WRONG_OWNER: "wrong cluster",
@@ -133,9 +136,10 @@ def _deadline(bank: Bank, cluster: Cluster, account: AccountId) -> Mark | None:
 
 
 def _older_copies(bank: Bank, cluster: Cluster, account: AccountId) -> Mark | None:
-    """The remark on the account's card that names nodes whose balance differs from the newest one.
+    """A remark for the account's card, such as "n2: still 10", on nodes that lack its newest balance.
 
-    In a bank of several clusters, it names only nodes from which the client has read the account.
+    In a bank of several clusters, it names only nodes from which the client has read the account. Returns
+    None if there is no node to name.
     """
     requests = [each for each in bank.client.requests if not each.item and each.accounts == (account,)]
     newest = bank.ahead[cluster.id].accounts[account].balance

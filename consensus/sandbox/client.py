@@ -28,7 +28,7 @@ from consensus.sandbox.scene import SESSION, letter_of
 from consensus.simulation.node import FAR_US
 
 SILENCE_US: Final = 300_000
-"""After this long without an answer, the client tries the next node. That is longer than an election."""
+"""How long the client waits for an answer before it tries the next node. An election takes less time."""
 REDIRECT_US: Final = 1_000
 BACKOFF_US: Final = 30_000
 
@@ -44,7 +44,7 @@ class Request:
     accounts: tuple[AccountId, ...]
     item: Item | None = None
     amount: int = 0
-    """What each payer pays to each payee."""
+    """The amount of a transfer. With several accounts, each payer pays this amount to each payee."""
     level: Level = Level.LINEARIZABLE
     least_versions: tuple[int, ...] = ()
     node: NodeId = 0
@@ -54,11 +54,11 @@ class Request:
     outcome: Outcome | None = None
     result: ReadResult | None = None
     refusal: Refusal | None = None
-    """Why ``node`` has turned it away, if it has."""
+    """Why ``node`` has refused the latest sending of this request; None if it has not."""
     obstacle: Obstacle = field(default=Obstacle("interrupted"))
-    """The cause of the last refusal ``MIGRATING``."""
+    """How a migration was in the way when the request was last refused with the reason ``MIGRATING``."""
     is_stale: bool = False
-    """Whether a read has returned less than a client already knew when it began."""
+    """Whether this read has returned an older version than clients had already seen when it began."""
     newest_versions: tuple[int, ...] = field(default=(), repr=False)
 
     @property

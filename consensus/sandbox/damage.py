@@ -61,7 +61,10 @@ class Watchman:
         self._chosen: dict[tuple[ClusterId, Slot], tuple[bytes, NodeId]] = {}
         self._paid_in: dict[int, Slot] = {}
         self._parts: dict[tuple[int, ClusterId], tuple[Slot, str]] = {}
-        """By request and cluster: the newest slot that has prepared, committed or aborted it there."""
+        """How far each transfer has come in each cluster, by (request number, cluster).
+
+        The value is the slot of the latest step, and the state after it, such as "prepared" or "committed".
+        """
         self._committed: set[tuple[int, ClusterId]] = set()
 
     def before(self, source: NodeId, replica: Replica, message: Message) -> None:
@@ -152,10 +155,10 @@ class Watchman:
         return Damage([twice], letter=request.letter, harm="paid twice")
 
     def after_move(self, told: list[Fact]) -> None:
-        """After a visitor's move, check that no transfer is carried out for only its payer or its payee.
+        """Raise ``DamageError`` if a transfer has committed on one side, and cannot commit on the other.
 
-        A move needs this check because a crash can erase a yes vote that was only in memory. If there is
-        damage, its caption begins with ``told``, the facts that describe the move.
+        Call this after each move of the visitor, because a crash can erase a yes vote that was only in
+        memory. The damage's caption begins with ``told``, the facts that describe the move.
         """
         try:
             for request in self._requests:
@@ -216,7 +219,11 @@ class Watchman:
             raise DamageError(Damage(facts, letter=request.letter, harm=f"{request.amount} {harm}"))
 
     def _home(self, account: AccountId) -> ClusterId:
-        """The account's first owner. No account moves while a rule of Paxos or two-phase commit is off."""
+        """The cluster that owned the account at the start.
+
+        That is still its owner, because the sandbox allows no migration while a rule of Paxos or two-phase
+        commit is off.
+        """
         owner = self._shape.topology.initial_owner(account)
         assert owner is not None
         return owner.id
@@ -239,7 +246,8 @@ def _two_outcomes(request: Request) -> Damage:
 def _outcomes(states: States, request: Request) -> list[Outcome]:
     """The distinct outcomes that the clusters have stored for ``request``.
 
-    An outcome that has moved with its payer is in two clusters, and counts once.
+    A migration copies a payer's outcomes to the new owner, so two clusters may store the same outcome. It is
+    listed only once.
     """
     stored = [state.sessions[SESSION].outcomes.get(request.number) for state in states.values()]
     return [each for index, each in enumerate(stored) if each is not None and each not in stored[:index]]

@@ -1,6 +1,7 @@
 """Releases a lock before its transaction is decided, which strict two-phase locking forbids.
 
-No log entry does that, so only the node's memory changes, and the node cannot redo its log afterwards.
+No kind of log entry releases a lock in this way, so only the node's memory is changed. Replaying the node's
+log would therefore no longer rebuild its state.
 """
 
 from msgspec.structs import replace
@@ -11,9 +12,9 @@ from consensus.protocol.types import AccountId, Slot, TxId
 
 
 class LooseLocks(TwoPhaseState):
-    """A two-phase commit state in which a prepared transaction may hold fewer locks than it has legs.
+    """A variant of a replica's two-phase commit state, in which a prepared transaction can lose a lock early.
 
-    It takes over the contents of the usual state, ``strict``.
+    It is created from ``strict``, the replica's normal state, and takes over that object's contents.
     """
 
     def __init__(self, strict: TwoPhaseState) -> None:

@@ -61,7 +61,7 @@ def _follows(bank: Bank, replica: Replica, leader: Replica) -> bool:
 
 
 def check_at_rest(bank: Bank) -> None:
-    """The invariants that hold only at rest: equal replicas, no lock left, and all the money there."""
+    """Check the invariants of an idle bank: its replicas are equal, no lock is held, and no money is lost."""
     for cluster in bank.topology.clusters:
         bank.checkers[cluster.id].at_rest(bank.replicas_of(cluster))
     bank.whole.at_rest(sum(sum(checker.bank.balances.values()) for checker in bank.checkers.values()))

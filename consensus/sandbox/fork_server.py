@@ -22,7 +22,7 @@ IDLE_S: Final = 600.0
 
 
 class Connection:
-    """A child's connection to the site."""
+    """A forked child process's connection to the site, on which it reads requests and writes answers."""
 
     def __init__(self, to_site: socket.socket) -> None:
         self._socket = to_site
@@ -30,7 +30,7 @@ class Connection:
         signal.signal(signal.SIGPROF, self._give_up)
 
     def next_request(self, idle_s: float) -> bytes:
-        """Returns b"" if the site has hung up, or has asked for nothing for ``idle_s``."""
+        """Read the next request's line. Returns b"" if the site hangs up, or is silent for ``idle_s``."""
         self._socket.settimeout(idle_s)
         with suppress(ConnectionError, TimeoutError):
             return self._requests.readline()

@@ -1,4 +1,4 @@
-"""Who waits for whose lock. Only a leader knows that: its queues are not replicated."""
+"""Finds which requests wait for which locks. Only leaders know, as lock queues are not replicated."""
 
 from typing import NamedTuple
 

@@ -1,4 +1,7 @@
-"""One happening in a sandbox, such as the arrival of a message: what the replicas did in it."""
+"""Collects what the replicas do during one event in a sandbox, such as the arrival of a message.
+
+Such an event is called a *happening*.
+"""
 
 from typing import Any, Final, NamedTuple
 
@@ -49,7 +52,7 @@ class Before(NamedTuple):
     applied: dict[ClusterId, Slot]
     locks: dict[ClusterId, dict[AccountId, TxId]]
     counted: set[tuple[NodeId, Slot]]
-    """The slots that a leader knew to be chosen, and had not applied."""
+    """The pairs (leader, slot) for which the leader knew that the slot is chosen, but had not applied it."""
 
 
 class Moment:
@@ -127,8 +130,8 @@ class Moment:
     def stage(self, node: NodeId) -> tuple[ClusterId, Slot]:
         """The node's cluster, and the last slot that this cluster had applied before the event.
 
-        Elections can fail again and again, each with a higher ballot. So their news is identified by this
-        pair instead of the ballot, and is not repeated until the cluster makes progress.
+        This pair is the key by which repeated news about elections is recognized and left out. The ballot
+        would not serve, because elections can fail again and again, each with a higher ballot.
         """
         return self.cluster(node), self.before.applied[self.cluster(node)]
 
@@ -136,7 +139,10 @@ class Moment:
         return self.bank.client.requests[parse_tx_id(tx).number - 1]
 
     def was_locked(self, cluster: ClusterId, request: Request) -> tuple[int, ...]:
-        """The accounts in ``cluster`` that ``request`` had locked before the event, by their shown ids."""
+        """The accounts in ``cluster`` that ``request`` had locked before the event.
+
+        They are given by the ids that the page shows, which may differ from those that the replicas use.
+        """
         locks, tx = self.before.locks[cluster], TxId(SESSION, request.number)
         return tuple(
             self.bank.shape.names[account] for account in request.accounts if locks.get(account) == tx

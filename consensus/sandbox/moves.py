@@ -34,7 +34,7 @@ ACCOUNTS_MAX: Final = 5
 """The most accounts in one transfer."""
 WAIT_US: Final = 10_000_000
 _VOUCHING: Final = (Promise, Accepted, TxVote, TxDecision)
-"""Messages that should leave only after a disk write."""
+"""The messages that a correct node sends only after it has written what they report to its disk."""
 _PLAN: Final = b"sandbox".ljust(16, b".")
 _NUMBER: Final = "([0-9]{1,15})"
 _ACCOUNTS: Final = r"([0-9]{1,15}(?:\.[0-9]{1,15})*)"
@@ -42,7 +42,10 @@ _MESSAGE: Final = "([0-9]+-[0-9]+ [A-Za-z]+(?: [0-9]+)?)"
 
 
 def make(bank: Bank, move: str) -> list[Fact]:
-    """Make ``move``, and return its facts. Raises ``RefusedError`` if it is unknown or impossible now."""
+    """Make ``move``, and return the facts for its caption.
+
+    Raises ``RefusedError`` if the move is unknown, or impossible now.
+    """
     for pattern, act in _MOVES:
         if found := pattern.fullmatch(move):
             lost = [trip for trip in bank.network.trips if bank.loses(trip)]
@@ -150,7 +153,8 @@ def _connect(bank: Bank, node: NodeId) -> list[Fact]:
 def _stand(bank: Bank, node: NodeId) -> list[Fact]:
     """Make ``node`` stand for election now.
 
-    Its peers would refuse their pre-votes while they hear a leader, so this move forges their consent.
+    The other nodes would refuse their pre-votes while they hear from a leader. So this function gives
+    ``node`` forged replies that grant them.
     """
     replica = _running(bank, node)
     if replica.leader is not None or replica.acceptor.learner:

@@ -16,9 +16,16 @@ from consensus.simulation.node import FAR_US
 
 INSIDE_US: Final = 1_000
 BETWEEN_US: Final = 3_000
-"""Longer than a round inside a cluster, so that one cluster finishes its round before the next begins."""
+"""The delay of a message between two clusters.
+
+It is longer than a Paxos round within a cluster. So the sender's round ends before the receiver's begins, and
+the visitor can follow one at a time.
+"""
 SLOW_US: Final = 40_000
-"""Less than half of the shortest election timeout, so a slow link deposes nobody."""
+"""The delay of a message on a link that the visitor has made slow.
+
+It is less than half of the shortest election timeout, so a slow link causes no election.
+"""
 _ANSWERS: Final = (paxos.Accepted, paxos.Promise, paxos.HeartbeatAck, paxos.PreVoteReply, paxos.LearnerReply)
 
 type Link = frozenset[NodeId]
@@ -48,7 +55,7 @@ class Network:
         self._cluster_by_node = topology.cluster_by_node
         self.trips: list[Trip] = []
         self.faults: dict[Link, str] = {}
-        """"cut" or "slow"."""
+        """The fault of each faulty link: "cut" or "slow"."""
         self.isolated: set[NodeId] = set()
         self.next_id = 1
         self._sent: Counter[tuple[NodeId, NodeId, type]] = Counter()

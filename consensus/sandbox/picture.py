@@ -312,8 +312,9 @@ def _between_beats(moment: Moment, first_trip: int) -> Mark:
 def _passed_trips(moment: Moment, first_trip: int) -> Iterator[Mark]:
     """Yield the drawing data of each message between nodes that was sent and received since the last beat.
 
-    Of equal messages, only the last is drawn. A fruitless query for a decision, or the answer that there is
-    none yet, is drawn only if it has arrived in the current event.
+    Of equal messages, only the last is drawn. A participant's query for a decision usually changes nothing,
+    and neither does the answer that there is no decision yet. Such messages are drawn only if they have
+    arrived in the current event.
     """
     bank, last = moment.bank, {}
     for trip, at_us in bank.arrivals.items():
@@ -334,7 +335,8 @@ def _is_in_vain(bank: Bank, trip: Trip) -> bool:
 def _passed_requests(moment: Moment) -> Iterator[Mark]:
     """Yield the drawing data of the client's retries that nodes have received since the last beat.
 
-    Such a request gets no beat of its own, but the node may propose it a moment later, or once it leads.
+    A retry gets no beat of its own. It is drawn all the same, because the node may propose the transfer
+    later, and would then seem to act without a request.
     """
     for (node, request), at_us in moment.bank.taken.items():
         if (node, request) not in moment.noted("asked"):

@@ -43,9 +43,12 @@ MOVES_MAX: Final = 100
 BEATS_MAX: Final = 300
 CONDITIONS_MAX: Final = 6
 SILENCE_US: Final = 1_000_000
-"""After this long without news, none will come: it is longer than any timeout of the nodes or the client."""
+"""How much simulated time may pass without a new beat before the run is considered over.
+
+It is longer than any timeout of the nodes or the client, so nothing new can happen after it.
+"""
 CAPTION_MAX: Final = 180
-"""Minor news is left out of a caption that would get longer than this."""
+"""The length in characters above which a caption is shortened, by leaving out its less important news."""
 FULL_CAPTION_MAX: Final = 260
 """A sentence about an ignored message is added only if the caption then has at most this many characters.
 
@@ -187,7 +190,8 @@ def play_json(request: bytes | str) -> bytes:
 def attempt(request: Request, shown: int = 0) -> Attempt:
     """Play a student's moves in an exercise, without drawing the beats, and judge them.
 
-    In the mode *One value*, messages are delivered after the last move only up to the beat number ``shown``.
+    A simulated bank runs on by itself after the last move, but the mode *One value* does not. There, messages
+    go on being delivered only until beat number ``shown`` is reached.
     """
     referee, refused = _referee_of(request), ""
     left = sum(map(_is_by_hand, request.moves))
@@ -349,9 +353,9 @@ class Run:
         self._moment = Moment(self.bank)
         self._first_trip = 0
         self._steps: list[str] = []
-        """The protocol steps that were reached since the last move.
+        """The protocol steps, such as ``2 vote`` (cluster 2 votes), that were reached since the last move.
 
-        An ``until`` move waits for one of them.
+        A move such as ``until 2 vote`` lets beats pass until its step is in this list.
         """
         self._end = "at rest"
 

@@ -11,7 +11,7 @@ CHILD_IDLE_S: Final = 60.0
 NICENESS: Final = 5
 LONG_NICENESS: Final = 19
 SHORT_S: Final = 0.25
-"""A request that needs more processor time than this gives way to the others."""
+"""After a request has used this much processor time, its process lowers its own scheduling priority."""
 LONGEST_S: Final = 10.0
 
 

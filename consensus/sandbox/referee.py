@@ -1,4 +1,4 @@
-"""Follows an attempt at an exercise beat by beat, for the page and for marking alike."""
+"""Judges a student's moves in an exercise, beat by beat. Both the page and automatic marking use it."""
 
 from collections.abc import Sequence
 from typing import Final
@@ -10,12 +10,16 @@ from consensus.sandbox.shape import RefusedError
 PASS: Final = "1"
 """The move that just lets one beat pass.
 
-An attempt is written with one move for each beat after the first.
+The referee lists a student's attempt with exactly one move for each beat after the first. This move stands
+for a beat in which the student did nothing.
 """
 _OTHER_START: Final = "The moves do not begin with the start of the exercise."
 _DELIVERIES: Final = ("deliver", "accept", "learn")
 _IMPLIED: Final = {"lost": "drop", "crash": "restart"}
-"""A move that ends in one of these words also makes a second kind of move, which must be allowed too."""
+"""For the last word of a move, the further kind of move that it implies, which must also be allowed.
+
+For example, ``deliver 1-2 Accept crash`` also restarts a node, so the exercise must allow ``restart``.
+"""
 
 
 def is_allowed(move: str, allowed: Sequence[str], is_one_value: bool) -> bool:
@@ -30,11 +34,14 @@ def is_allowed(move: str, allowed: Sequence[str], is_one_value: bool) -> bool:
 
 class Referee:
     def __init__(self, start: Sequence[str], allowed: Sequence[str], goal: list[Condition]) -> None:
-        """``start`` has the exercise's opening moves, expanded so that there is one for each beat."""
+        """Set up the judging of one attempt at ``goal``.
+
+        ``start`` has the exercise's opening moves, with one move for each beat (see :data:`PASS`).
+        """
         self.start, self._allowed, self._goal = start, allowed, list(goal)
         self.path: list[str] = []
         self.ticks: list[int] = []
-        """The beats at which the conditions have come true."""
+        """For each condition of the goal that is met so far, the index of the beat at which it was met."""
         self._held = [False] * len(goal)
         self._triggers = [claim for condition in goal for claim in condition.triggers]
         self._levels: list[int] = []
@@ -73,7 +80,10 @@ class Referee:
             self.ticks.append(len(self.path))
 
     def _fired(self, state: State) -> list[Claim]:
-        """The goal's claims that have happened or turned true since the last call; none at the first call."""
+        """The claims in the goal, such as "n2 crashes", that have come true since the previous call.
+
+        The first call returns none.
+        """
         levels = [claim.level(state) for claim in self._triggers]
         before, self._levels = self._levels or levels, levels
         return [claim for claim, old, new in zip(self._triggers, before, levels, strict=True) if new > old]

@@ -24,15 +24,16 @@ from consensus.simulation.chosen import Choice
 type Mark = dict[str, Any]
 
 SESSION: Final = b"client".ljust(16, b".")
-"""The session of the visitor's requests. Its number 1 is called A, 2 is B, and so on."""
+"""The session of the visitor's requests. The page calls its first request A, its second B, and so on."""
 COLUMNS: Final = 8
 HOUSEKEEPING: Final = frozenset(words.word for words in (*ENTRIES.values(), NO_OP) if words.is_housekeeping)
 
 
 class Deed(NamedTuple):
-    """What a log entry does for one transaction, such as a transfer or a prepare. ``word`` says which.
+    """What a log entry does, as the picture shows it. ``word`` names the action, such as a transfer.
 
-    ``amount`` is the sum that a transfer pays or, for a prepare, the change to a balance in this cluster.
+    ``tx`` is the letter of the visitor's request, if there is one. ``amount`` is the sum that a transfer pays
+    or, for a prepare, the change to a balance in this cluster.
     """
 
     word: str
@@ -192,7 +193,10 @@ def _value(entry: paxos.SlotValue) -> Mark:
 
 
 def account_of(state: BankState, account: AccountId) -> Mark:
-    """An account's card. If it is locked, ``was`` is the balance that its undo record would bring back."""
+    """The drawing data for an account: its balance, and the request that has locked it, if any.
+
+    For a locked account, ``was`` is the balance that an abort would bring back.
+    """
     row = state.accounts[account]
     card: Mark = {"id": account, "balance": row.balance}
     if (holder := state.cross.locks.get(account)) is not None:

@@ -77,7 +77,10 @@ def shape_of(text: str) -> Shape:
 
 
 def one_cluster(nodes: int) -> Shape:
-    """The shape of a single cluster, of any size. The mode *One value* checks its own limits."""
+    """The shape of a single cluster with this many nodes, for the mode *One value*.
+
+    The caller must check that the size is within limits.
+    """
     return _build([_plain_cluster(0, nodes)], spare=0)
 
 

@@ -69,7 +69,8 @@ class Story(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=Tru
     def query(self) -> str:
         """The query string of the story's URL: ``?view=messages`` to open it as a message diagram, or "".
 
-        The diagram is used if each cluster has one node, and the story has a migration or over two clusters.
+        A story opens as a diagram if its bank has several clusters of one node each, and it either is about
+        migration or has more than two clusters.
         """
         if not self.bank or not (shape := shape_of(self.bank)).is_unreplicated:
             return ""
@@ -127,7 +128,7 @@ def chapter_of(bank: str, moves: Sequence[str], name: str = "") -> str:
 
 
 def stories() -> list[Story]:
-    """The stories that play on a bank, rather than on a small map or in One value."""
+    """The stories that play on a simulated bank, and not in the sharding demo or the mode *One value*."""
     return _stories_in("stories.yaml")
 
 

@@ -46,15 +46,22 @@ VARIANTS: Final = {
     ASK_PEERS: "Participants only pass decisions on",
 }
 INTERRUPTED: Final = Status.COORDINATOR_TIMEOUT
-"""The reason of an abort on restart. Nothing else in a sandbox has it."""
+"""The reason with which a restarted coordinator aborts its undecided transactions, in a textbook variant.
+
+No other abort in a sandbox has this reason, so captions can recognize these aborts by it.
+"""
 ABORTED_ALREADY: Final = Status.CONDITION_FAILED
-"""The reason of a no from a participant that has logged an abort. A sandbox has no conditions."""
+"""The reason with which a participant votes no if it has already logged an abort of the transaction.
+
+The code is borrowed from failed conditions. Transactions in a sandbox have none, so it is unambiguous.
+"""
 
 
 class PeerRow(TxRow):  # type: ignore[misc]  # msgspec inherits ``frozen``
     """Identifies the transaction attempt whose decision one participant asks another for.
 
-    It is a type of its own, because a cluster would answer a plain ``TxRow`` as if it were the coordinator.
+    It is a type of its own, so that the receiver can tell a participant's question from the usual one. The
+    usual one carries a plain ``TxRow``, and the receiver answers it as the coordinator.
     """
 
     coordinator: ClusterId
@@ -74,7 +81,10 @@ class Variants:
         not, so the list is kept here.
         """
         self.aborted_alone: set[tuple[ClusterId, PeerRow]] = set()
-        """The aborts that participants have proposed on their own. Only the narrator looks at this."""
+        """The attempts that a participant has proposed to abort on its own, as (cluster, attempt).
+
+        This serves only captions and pictures; the replicas do not act on it.
+        """
 
     @property
     def asks_peers(self) -> bool:
@@ -94,9 +104,10 @@ class Variants:
     # --- a participant's records ---
 
     def decision_at(self, cluster: ClusterId, state: BankState, row: PeerRow) -> DecisionRow | None:
-        """The decision on the attempt ``row`` that ``cluster`` can pass on to a peer; None if it has none.
+        """The decision on the attempt ``row`` that ``cluster`` can tell another participant; else None.
 
-        The bank's state forgets finished attempts, so the variant ``cooperative`` reads the log instead.
+        A replica's state may forget a finished attempt. So with the variant ``cooperative`` switched on, the
+        decision is looked up in the cluster's log instead.
         """
         if self._has_prepared_twice(cluster, row):
             return None
@@ -140,9 +151,9 @@ class Variants:
         The coordinator's answer about such a duplicate can differ from one participant to the next. So a
         participant must not pass that answer on to the others.
 
-        A participant that has voted no and is asked again also logs a second prepare, for the same attempt.
-        That is harmless, and the variant ``cooperative`` does not count it. ``ask-peers`` does, because links
-        from earlier releases depend on that.
+        A participant that has voted no and is asked again logs a second prepare for the same attempt. That is
+        harmless, so the variant ``cooperative`` counts only different attempts. The variant ``ask-peers``
+        counts every prepare, so that links saved with earlier releases still show the same run.
         """
         values = [each.value for each in self._logs[cluster].chosen.values()]
         if COOPERATIVE not in self.on:
@@ -164,9 +175,10 @@ class Variants:
         """Patch the replica's coordinator to record which clusters take part in each attempt.
 
         Two leaders can give their attempts the same number, and yet ask different clusters if an account has
-        moved. With the variant ``cooperative``, a participant may abort an attempt, but only one that it
-        takes part in. So there the first list stays valid, and yes votes for an attempt with another list are
-        ignored.
+        moved in between. That matters in the variant ``cooperative``, where any listed participant that has
+        not voted yes may abort the attempt. A commit must therefore have the yes of every listed cluster. So
+        that variant keeps the first list, and ignores yes votes if the current leader has asked other
+        clusters.
         """
         coordinator, own = replica.coordinator, replica.ctx.cluster.id
         ask_for_votes, on_votes = coordinator._ask_for_votes, replica._leader_handlers[TxVote]
@@ -220,7 +232,8 @@ class Variants:
         def on_no_decision(message: TxPending) -> None:
             """Drop another participant's answer that it does not know the decision.
 
-            Wait-die would mistake it for the coordinator's answer that the transaction is still undecided.
+            If the message were handled, the wait-die rule would take it for the coordinator's own statement
+            that the transaction is undecided.
             """
             if not isinstance(message.rows[0], PeerRow):
                 on_pending(message)
@@ -240,7 +253,8 @@ class Variants:
         unbidden: dict[PeerRow, dict[ClusterId, TxResolve]] = {}
         """The attempts that this participant is deciding without a message from their coordinator.
 
-        Each has the other participants' questions, which are answered once the decision is logged.
+        For each attempt, the value holds the other participants' questions about it, by cluster. They are
+        answered once the decision is logged.
         """
 
         def on_question(message: TxResolve) -> None:

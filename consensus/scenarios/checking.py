@@ -15,7 +15,7 @@ from consensus.protocol.types import AccountId
 from consensus.scenarios.steps import FAULTS, NODE_PLACEHOLDER, Question, Scenario, ScenarioError, Step
 
 CLUSTERS = NODES_PER_CLUSTER = 3
-"""The layout of the temporary bank that scenarios are written for."""
+"""The number of clusters, and of nodes in each, in the private bank that scenarios are written for."""
 STEPS_MAX: Final = 50
 TITLE_MAX: Final = 80  # characters
 TEXT_MAX: Final = 400  # characters
@@ -31,13 +31,13 @@ NO_LEADER: Final = "none"
 """The answer that says that a cluster has no leader."""
 SAME_LEADER: Final = "same"
 OTHER_LEADER: Final = "another"
-"""Relative answers to a question about the leader: the same node as before the step, or a different one."""
+"""The answer that a cluster's leader after a step is a different node than before the step."""
 FINAL: Final = "final"
 OPEN: Final = "open"
-"""Broad answers about an outcome. ``final`` covers committed and aborted, and ``open`` covers the rest."""
+"""The answer that a transfer has no final outcome yet: it has neither committed nor aborted."""
 TOGETHER: Final = "together"
 APART: Final = "apart"
-"""Answers that say whether an account shares a cluster with most of its trading partners."""
+"""The answer that an account does not share its cluster with most of its partners."""
 THIS_TRANSFER: Final = "it"
 """In a question, ``outcome: it`` refers to the transfer of the same step."""
 _ROLES: Final = ("leader", "follower", "followers")

@@ -28,7 +28,7 @@ class ScenarioObserver(Watcher):
         self._events: deque[Event] = deque(maxlen=EVENTS_MAX)
 
     def add_event(self, kind: str, **fields: Any) -> None:
-        """Do nothing. Connections call this when they open or close, which no explanation mentions."""
+        """Ignore the report that a connection to a node has opened or closed. No explanation needs it."""
 
     def add_report(self, node: NodeId, status: dict[str, Any], events: list[Event]) -> None:
         self._events.extend(events)

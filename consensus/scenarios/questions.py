@@ -48,7 +48,10 @@ LABELS: Final = {
     TOGETHER: "in one cluster with most of them",
     APART: "apart from at least half of them",
 }
-"""Default labels of choices. "It" is the transfer, and "them" are the account's partners."""
+"""The default text that the user sees for each possible answer to a question.
+
+In these texts, "it" is the transfer that the question is about, and "them" are an account's partners.
+"""
 
 
 class Choice(msgspec.Struct, frozen=True):

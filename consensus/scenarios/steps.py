@@ -1,4 +1,4 @@
-"""The structs of a scenario file."""
+"""The msgspec structs into which a scenario file is parsed: its steps, their actions and their questions."""
 
 import re
 from typing import Annotated, Any, Final, Literal

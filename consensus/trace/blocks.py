@@ -32,33 +32,44 @@ from consensus.trace import index_file
 from consensus.trace.events import TraceError
 
 BLOCK_BYTES: Final = 8 << 20
-"""Uncompressed size of a block of a single file: the most that a reader scans to find an event."""
+"""The uncompressed size at which a block ends, in a recording that is a single file.
+
+A reader seeks to the start of a block, so it scans about this much at most to find an event.
+"""
 MEMBER_BYTES: Final = 6 << 20
-"""Uncompressed size of a gzip member. It is smaller than a block, so that blocks end where members do."""
+"""The uncompressed size of a *member*: an independently compressed part of a gzip file.
+
+A block ends at the end of a member if it can, since reading can start afresh there. This size is below
+``BLOCK_BYTES``, so that the member ends before the block is full.
+"""
 PIECE_BYTES: Final = 1 << 18
 COMPRESSED_PIECE_BYTES: Final = 1 << 14
 LINE_BYTES_MAX: Final = 16 << 20
-"""A longer line means that the file is corrupt. Even the largest keyframe is far smaller."""
+"""The maximum length of a line. A longer one is taken as damage, and reading stops there.
+
+Even the largest keyframe, a snapshot of the state that pages show, is far smaller.
+"""
 RARE_MAX: Final = 64
 """A kind of event is *rare* in a block if the block has at most this many events of that kind."""
 DIGEST_BYTES_MAX: Final = 1 << 15
 """Maximum total size of the rare events that a block's summary (:class:`Digest`) holds."""
 SEGMENTS_MAX: Final = 1_750
-"""Maximum number of segments whose digests are cached.
+"""Maximum number of *segments* (the files in a recording's folder) whose summaries are cached.
 
-That is slightly more than the site keeps on disk (five full rings).
+That is slightly more than the site keeps on disk, which is five recordings of the maximum size.
 """
 FILES_MAX: Final = 4
-"""Maximum number of single files whose index is cached.
+"""Maximum number of single-file recordings whose index is cached in memory.
 
-One index takes up to 15 MB: 128 blocks, each with a 40 KB decompressor state, a digest and a compressed
-snapshot of the state that the events produce.
+The limit is low because one index can take 15 MB. It has up to 128 blocks, each with a decompressor's state
+(40 KB), a summary of its events, and a compressed snapshot of the state that pages show.
 """
 TAIL_CHUNKS: Final = 40
 """Number of chunks that :func:`end_of` keeps from the end of a file.
 
-A *chunk* is the data of one read, cut at line boundaries. Together, these chunks hold a few MB, which is
-more than the distance between two keyframes.
+A *chunk* is the data of one read, cut at line boundaries. Together, these chunks hold a few MB. That is
+normally enough to include a keyframe (a snapshot of the state), without which :func:`end_of` must index the
+whole file.
 """
 GZIP_WBITS: Final = 16 + zlib.MAX_WBITS
 
@@ -136,7 +147,10 @@ class Block(NamedTuple):
 
 
 class _StoredBlock(NamedTuple):
-    """A block as stored in the index file; ``offset`` is the start of a gzip member."""
+    """A block of a recording, as it is saved in the index file.
+
+    ``offset`` is where the block begins in the recording. Decompression can start afresh there.
+    """
 
     offset: int
     start: Point | None
@@ -282,9 +296,10 @@ def _total_bytes(events: list[tuple[Line, bytes]]) -> int:
 
 
 def with_start_position(block: Block) -> Block:
-    """Return ``block`` with its ``start`` set from the first keyframe in its segment file.
+    """Return ``block`` with ``start`` filled in: the time and event number at which the block begins.
 
-    ``start`` stays None if that keyframe has not been written yet.
+    They are read from the keyframe (a snapshot of the state) at the head of the block's file. ``start`` stays
+    None if that keyframe has not been written yet.
     """
     if block.start is not None:
         return block
@@ -302,7 +317,10 @@ def _size_and_mtime(path: Path) -> tuple[int, int]:
 
 @lru_cache(SEGMENTS_MAX)
 def _first_keyframe(path: Path, size: int, mtime_ns: int) -> Point | None:
-    """The position of the keyframe after a segment's header. ``size`` and ``mtime_ns`` only key the cache."""
+    """The time and event number of the keyframe in the file's second line; None if there is none.
+
+    ``size`` and ``mtime_ns`` are only part of the cache key, so that a changed file is read again.
+    """
     lines = (line for line, _ in read(Block(path)))
     second_line = next(islice(lines, 1, 2), None)
     if second_line is None or not _is_keyframe(second_line):
@@ -311,7 +329,10 @@ def _first_keyframe(path: Path, size: int, mtime_ns: int) -> Point | None:
 
 
 def digest_of(block: Block) -> Digest:
-    """The digest of a block. For a segment it is computed once, and again whenever the segment has grown."""
+    """The summary of a block's events (see :class:`Digest`).
+
+    If the block does not hold one, it is computed from the block's file, and cached until that file changes.
+    """
     return _segment_digest(block.path, *_size_and_mtime(block.path)) if block.digest is None else block.digest
 
 
@@ -326,10 +347,10 @@ def _segment_digest(path: Path, size: int, mtime_ns: int) -> Digest:
 
 
 def end_of(path: Path) -> Point:
-    """The position after the last line of a file.
+    """The time and event number at which a recording's file ends.
 
-    The stored index has this position. If there is no stored index, the position comes from the last lines.
-    If those lines include no keyframe, the whole file is indexed instead.
+    They come from the file's stored index, or else from its last lines. If those lines include no keyframe (a
+    snapshot of the state), the whole file is indexed instead.
     """
     stored_blocks = index_file.load(path, _size_and_mtime(path), list[_StoredBlock])
     if stored_blocks:
@@ -384,7 +405,10 @@ def _read_blocks(path: Path) -> list[Block]:
 
 
 def _block_chunks(path: Path) -> Iterator[tuple[list[bytes], Place]]:
-    """Divide a file into blocks. For each block, yield its chunks and the place of the next block."""
+    """Divide a file into blocks. For each, yield its data and the place where the next block begins.
+
+    The data is a list of *chunks*, each of which holds whole lines.
+    """
     with path.open("rb", buffering=0) as file:
         decompressor = _Decompressor(file, Place(), is_gzip=path.suffix == ".gz")
         chunks: list[bytes] = []

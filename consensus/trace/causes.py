@@ -21,9 +21,10 @@ class Causes:
     def __init__(self) -> None:
         self._recent_orders: dict[tuple[Any, ...], int] = {}
         self._older_orders: dict[tuple[Any, ...], int] = {}
-        """The previous ``_recent_orders``.
+        """The older half of the remembered events: what ``_recent_orders`` held when it was last full.
 
-        Replacing a whole dict is faster than deleting its oldest entries one by one.
+        With two dicts, old events are forgotten by dropping a whole dict, which is faster than deleting them
+        one by one.
         """
 
     def link(self, event: dict[str, Any]) -> None:
@@ -56,6 +57,9 @@ class Causes:
 
 
 def _event_key(event: dict[str, Any], ns: int) -> tuple[Any, ...]:
-    """The key of the event number ``ns`` at the node that reported ``event``."""
+    """A key for the event that has the number ``ns`` at the node that reported ``event``.
+
+    Each node numbers its own events, so the key also holds the node and the incarnation.
+    """
     reporter = event.get("to") if event.get("k") == "msg.recv" else event.get("n")
     return str(reporter), str(event.get("inc")), ns

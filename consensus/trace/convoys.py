@@ -12,9 +12,15 @@ from consensus.trace.events import TraceEvent
 from consensus.trace.transactions import CONVOY_KINDS, is_convoy
 
 CONVOYS_MAX: Final = 1_000
-"""How many convoys are remembered. Nodes report within seconds."""
+"""Maximum number of recent convoys whose events are remembered.
+
+A convoy is needed only for a short time, because all nodes report their events about it within seconds.
+"""
 STEPS_MAX: Final = 64
-"""Steps of one convoy. There are more only if a vote is repeated many times."""
+"""Maximum number of trace events that are remembered for one convoy.
+
+A convoy has more only if a vote is repeated many times.
+"""
 _STEP_KINDS: Final = ("tx.lock", "tx.vote", "tx.decide", "tx.apply")
 _REPLICA_KINDS: Final = ("tx.lock", "tx.apply")
 _MEMBERSHIP: Final = ("tx", "convoy", "members", "participant")
@@ -61,16 +67,20 @@ class _Convoy:
 
 
 class MemberSteps:
-    """Derives the trace events of a convoy's members from those of the convoy.
+    """Derives trace events for each transaction in a convoy (a *member*) from the events of the convoy.
 
-    Nodes report at different times, so a step may arrive before or after the events that name the members.
+    Nodes report at different times, so a convoy's event may arrive before or after those that name its
+    members.
     """
 
     def __init__(self) -> None:
         self._convoys: dict[str, _Convoy] = {}
 
     def added_to(self, events: Iterable[TraceEvent]) -> list[TraceEvent]:
-        """Return ``events``, with the members' steps that follow from them. The events need not be valid."""
+        """Return ``events``, with copies of each convoy's events added for the transactions in that convoy.
+
+        This may be called before the events are validated, so it tolerates malformed ones.
+        """
         result: list[TraceEvent] = []
         for event in events:
             tx = event.get("tx")

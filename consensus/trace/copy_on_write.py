@@ -7,11 +7,14 @@ so the caller may change it. A *part* is a top-level map or list of the state.
 from typing import Any
 
 type State = dict[str, Any]
-"""A JSON object whose values are maps of maps and lists of maps."""
+"""The state of the bank that pages show, as a JSON object. It is computed from trace events."""
 
 
 class CopyOnWrite:
-    """A new version of a state. Each part is copied once, before its first change."""
+    """Builds a changed version of a state without modifying the original.
+
+    Each map or list in the state is copied once, just before its first change. The rest is shared.
+    """
 
     def __init__(self, state: State) -> None:
         self.state = dict(state)

@@ -304,7 +304,7 @@ def heat_bins(accounts: int) -> int:
 
 
 COPIED_STATUS: Final = ("ballot", "leader", *(figure.name for figure in LISTED), "timeout_ms", "unchosen")
-"""The fields of a node's status that are copied unchanged into the state."""
+"""The fields of a node's status report that go unchanged into the state that pages show."""
 NODE_STATUS: Final = ("role", "state", *COPIED_STATUS)
 """The fields of a node's status that events contain (in ``agg.nodes``) and pages show."""
 
@@ -321,7 +321,7 @@ HIST_BUCKETS_MAX: Final = 72
 
 
 def hist_index(latency_us: float) -> int:
-    """The bucket of a latency; bucket 0 holds all latencies up to ``HIST_BASE_US``."""
+    """The index of the histogram bucket for a latency. Bucket 0 holds all up to ``HIST_BASE_US``."""
     if latency_us <= HIST_BASE_US:
         return 0
     return min(
@@ -378,7 +378,7 @@ def header(
 
 
 def plain_topology(clusters: Iterable[Any]) -> dict[str, Any]:
-    """The part of a topology that a recording contains, from ``Topology.clusters``."""
+    """Describe ``clusters`` for a recording's header: each one's id, nodes and initial range of accounts."""
     return {
         "clusters": [
             {
@@ -400,7 +400,7 @@ class Numbering:
         self.last = last
 
     def number(self, event: TraceEvent) -> TraceEvent:
-        """A copy of ``event`` with the next ``q``."""
+        """A copy of ``event`` whose field ``q``, its order number in the run, is set to the next number."""
         self.last += 1
         return {**event, "q": self.last}
 

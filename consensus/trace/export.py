@@ -15,7 +15,7 @@ type Export = Callable[[dict[str, Any], State, Iterable[TraceEvent]], Iterator[s
 
 
 class ExportFormat(NamedTuple):
-    """An export format."""
+    """A format that a recording can be exported to, with its export function, media type and file suffix."""
 
     export: Export
     media_type: str

@@ -19,10 +19,16 @@ from consensus.trace.narrate import narrate
 EVENTS_MAX: Final = 50_000
 """Maximum number of events: ShiViz draws each of them, and this module holds all of them in memory."""
 _PREAMBLE: Final = r"(?<event>.*)\n(?<host>\S*) (?<clock>{.*})" + "\n\n"
-"""ShiViz takes the first line of an upload as the pattern of an event, and the second as the one that
-separates executions. The pattern is ShiViz's default, so the log can also be pasted."""
+"""The first two lines of the exported log, which tell ShiViz how to parse the rest.
+
+The first is the regular expression for one event. The second would separate several executions, and is empty.
+The expression is ShiViz's default, so the log also works if it is pasted instead of uploaded.
+"""
 _OMITTED_KINDS: Final = frozenset(("agg", "gap", "ambient", "check"))
-"""Kinds that are left out, because they do not happen at one host."""
+"""The kinds of event that the export leaves out, such as aggregated counts.
+
+ShiViz draws each event on the time line of one process, and these belong to no single process.
+"""
 
 
 def export(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) -> Iterator[str]:

@@ -34,14 +34,14 @@ SERIES_MAX: Final = 180
 SERIES_US: Final = 1_000_000
 """Width of a bucket in ``series``, the time series of transaction counts and latencies."""
 SERIES_BACK: Final = 5
-"""Counts that arrive late are still added if their bucket is one of the last ``SERIES_BACK``."""
+"""How many of the newest buckets of the throughput time series still take counts that arrive late."""
 
 _NO_BALLOT: Final = [0, 0]
 _COUNTER_NAMES: Final = ("committed", "aborted", "reads", "refused")
 
 
 def empty() -> State:
-    """The state before anything is known."""
+    """The state that pages show, as it is before any header or event has been read."""
     return {
         "v": SCHEMA_VERSION,
         "run": "",
@@ -296,7 +296,10 @@ def _on_node_state(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 
 def _on_agg(draft: CopyOnWrite, event: TraceEvent) -> None:
-    """Handle the aggregated counts and the node statuses of one time window."""
+    """Handle ``agg``: record the counts of messages, transactions and accesses, and the nodes' statuses.
+
+    One such event sums up a short period of time.
+    """
     for link, counts in event.get("links", {}).items():
         draft.part("links")[link] = {"m": counts, "window": event["window"], "ts": event["ts"]}
     for key, status in event.get("nodes", {}).items():

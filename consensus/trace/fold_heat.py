@@ -12,11 +12,11 @@ from consensus.trace.copy_on_write import CopyOnWrite
 from consensus.trace.events import HEAT_WINDOW_US, TraceEvent
 
 ROWS_MAX: Final = 30
-"""Enough rows for the last minute."""
+"""Maximum number of rows in the heat map. Each row covers two seconds, so this is one minute."""
 ROWS_BACK: Final = 3
-"""Counts that arrive late are still added if their row is one of the last ``ROWS_BACK``."""
+"""How many of the heat map's newest rows (time windows) still take counts that arrive late."""
 TOP_MAX: Final = 60
-"""Maximum number of accounts in a row's ``top``, which combines the reports of all nodes."""
+"""Maximum number of busiest accounts that the heat map lists for one time window, over all nodes."""
 
 
 def add_accesses(draft: CopyOnWrite, event: TraceEvent) -> None:

@@ -12,11 +12,11 @@ from consensus.trace.copy_on_write import CopyOnWrite
 from consensus.trace.events import TraceEvent
 
 TIMERS_MAX: Final = 8
-"""Maximum number of timers per node."""
+"""Maximum number of timers that the state for the pages lists for one node; further ones are ignored."""
 PLANS_MAX: Final = 10
 BATCHES_MAX: Final = 40
 ACCOUNTS_MAX: Final = 64
-"""Maximum number of accounts that the state lists per batch."""
+"""Maximum number of accounts that the state for the pages lists for one migrating batch."""
 OWNERS_MAX: Final = 20_000
 """Maximum number of moved accounts whose owner the state records; further ones are ignored."""
 BATCH_STATE_AFTER: Final = {
@@ -63,7 +63,10 @@ def on_map_epoch(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 
 def on_map_moved(draft: CopyOnWrite, event: TraceEvent) -> None:
-    """Handle ``map.moved``: the site reports owners for which it saw no migration event."""
+    """Handle ``map.moved``: set the owners of the listed accounts.
+
+    The site emits this event when it finds in the shard map a migration whose own events it has missed.
+    """
     rows = event["rows"]  # a flat list of triples
     for account, cluster, epoch in zip(rows[::3], rows[1::3], rows[2::3], strict=False):
         _set_owner(draft, account, cluster, epoch)

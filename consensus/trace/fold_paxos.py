@@ -25,12 +25,12 @@ SLOT_TX_MAX: Final = 8
 """Maximum number of transactions that are listed per slot."""
 VIEWS_MAX: Final = 20
 MESSAGES_MAX: Final = 160
-"""Maximum length of each message list: ``messages`` and ``elections``."""
+"""How many recent messages about slots are kept for each cluster, and as many about elections."""
 MESSAGES_BACK: Final = 80
 """How many recent messages are searched to match the sending of a message with its receipt."""
 PACE_MAX: Final = 48
 PACE_US: Final = 250_000
-"""The length of the period that one entry of ``pace`` covers."""
+"""The interval at which each node's last chosen and last applied slot are sampled for the pages."""
 
 _ELECTION_MESSAGES: Final = frozenset(("prevote", "prepare", "promise", "newview", "nack"))
 _SLOT_MESSAGES: Final = frozenset(("accept", "accepted", "commit", "heartbeat"))
@@ -57,7 +57,10 @@ def _cluster_state(draft: CopyOnWrite, node: int) -> dict[str, Any] | None:
 
 
 def _slot_entry(draft: CopyOnWrite, paxos: dict[str, Any], event: TraceEvent) -> dict[str, Any] | None:
-    """Find or create the writable entry of the event's slot. Returns None if the slot is too old."""
+    """Find or create the entry of the event's slot in the list of recent slots. The caller may change it.
+
+    Returns None if the list is full, and the slot is older than all in it.
+    """
     slot_number = event["s"]
     slots = draft.writable_child(paxos, "slots")
     index = len(slots)
@@ -156,7 +159,10 @@ def add_transaction_to_slot(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 
 def _view_entry(draft: CopyOnWrite, event: TraceEvent) -> dict[str, Any] | None:
-    """Find or create the writable entry of the event's ballot. Returns None if the ballot is too old."""
+    """Find or create the entry of the event's ballot in the list of recent elections, for changing it.
+
+    Returns None if the node is unknown, or if the list is full and the ballot is lower than all in it.
+    """
     paxos = _cluster_state(draft, event["n"])
     if paxos is None:
         return None

@@ -54,7 +54,10 @@ def load[T](file: Path, stamp: tuple[int, int], kind: type[T]) -> T | None:
 
 
 def save(file: Path, stamp: tuple[int, int], value: Any) -> None:
-    """Store ``value`` as the index of ``file``. ``stamp`` is the same as for :func:`load`."""
+    """Store ``value`` as the index of ``file``.
+
+    ``stamp`` is the size and modification time of ``file``, by which :func:`load` detects an outdated index.
+    """
     path, body = path_of(file), msgspec.msgpack.encode((VERSION, *stamp, value))
     try:
         with replacing(path, path.with_suffix(f".{os.getpid()}-{threading.get_ident()}.part")) as draft:

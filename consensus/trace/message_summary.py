@@ -22,7 +22,7 @@ The field lists the slots that the sender has accepted but does not know to be c
 """
 _NO_MORE: Final[Mapping[str, Any]] = MappingProxyType({})
 type _Summary = tuple[Ballot, Slot, Slot, Mapping[str, Any]]
-"""A :class:`Head` without its name."""
+"""A message's ballot, slot, watermark and further fields: a :class:`Head` without its type's name."""
 
 
 class Head(NamedTuple):
@@ -134,7 +134,10 @@ ELECTION_TAGS: Final = frozenset(kind.__struct_config__.tag for kind in ELECTION
 
 
 def batch_fields(message: Message) -> dict[int, dict[str, str]]:
-    """The fields for ``msg.*`` events, by the number of each migrating batch that a message is about."""
+    """The trace fields for a message about migration, by the number of each batch that it concerns.
+
+    They name the batch and, for a reply, the step that it reports. The result is empty for other messages.
+    """
     if not isinstance(message, migration.MigrationMessage) or isinstance(message, migration.MapNews):
         return {}
     numbers = message.numbers if isinstance(message, migration.MoveResolve) else [message.number]

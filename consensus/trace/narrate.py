@@ -62,7 +62,7 @@ def narrate(event: TraceEvent, level: str = "plain") -> str | None:
 
 
 def _render(variants: Iterable[Mapping[str, Any]], fields: Mapping[str, Any]) -> str | None:
-    """The text of the first variant that applies."""
+    """Fill ``fields`` into the first sentence template whose conditions they meet; None if there is none."""
     for variant in variants:
         if _applies(variant, fields):
             return _PLACEHOLDER.sub(lambda match: _format_field(match[1], fields[match[1]]), variant["text"])

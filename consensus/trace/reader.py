@@ -28,9 +28,10 @@ from consensus.trace.recorder import KEYFRAME_EVENTS, SEGMENT_SUFFIX
 from consensus.trace.schema import YEAR_10000_US
 
 PENDING_MAX: Final = 2 * KEYFRAME_EVENTS
-"""Maximum number of events to buffer before folding them.
+"""Maximum number of events that are buffered before they are applied, when computing a state.
 
-Other programs' recordings may have no keyframes, so the buffer could otherwise grow without limit.
+Normally the next keyframe (a snapshot of the state) makes the buffered events unnecessary. But other
+programs' recordings may have no keyframes, so the buffer could otherwise grow without limit.
 """
 
 
@@ -60,7 +61,7 @@ class Recording:
             self.header = {**header, "truncated": True}
 
     def whole_header(self) -> dict[str, Any]:
-        """The header, also with the clusters that were added during the recording."""
+        """The recording's header, with the clusters that were added later appended to its topology."""
         added = list(self.between(0, YEAR_10000_US, ["cluster.add"]))
         return {**self.header, "topology": {"clusters": [*self.header["topology"]["clusters"], *added]}}
 
@@ -178,9 +179,10 @@ class Recording:
         return self._compute_state("q", q, may_start_at_header=True)
 
     def _compute_state(self, field: str, limit: int, *, may_start_at_header: bool) -> State:
-        """The state after the last line whose ``field`` ("ts" or "q") is at most ``limit``.
+        """The state after the last line whose time ("ts") or order number ("q") is at most ``limit``.
 
-        ``may_start_at_header`` is false if the wanted point is earlier than the header's start time ``t0``.
+        ``field`` says which of the two is meant. ``may_start_at_header`` must be false if ``limit`` lies
+        before the recording's start, since the header does not describe the state at such a point.
         """
         state = folding.begin(self.header) if may_start_at_header and not self.header["truncated"] else None
         pending_events: list[bytes] = []
@@ -240,7 +242,7 @@ class Recording:
         return start_ts, max(end_position.ts, start_ts), first_q, end_position.q
 
     def stamp(self) -> tuple[str, str, int, int]:
-        """A value that changes whenever :meth:`span` may change, because segments grow or are dropped."""
+        """A cache key that changes whenever the recording grows or loses its oldest file."""
         newest_file_stat = self._paths[-1].stat()
         return (
             self._paths[0].name,

@@ -24,7 +24,10 @@ READS_PER_S: Final = 5
 MESSAGES_PER_S: Final = 60
 ACCOUNTS_MAX: Final = 8
 WAITING_MAX: Final = 64
-"""Reads whose client has gone are never answered, so the oldest are forgotten."""
+"""Maximum number of unanswered reads that are remembered; the oldest is forgotten first.
+
+A limit is needed because a read whose client has gone is never answered.
+"""
 _LEVEL: Final = 1
 _NAMES: Final[dict[type[Message], str]] = {
     **{kind: words.type for kind, words in READ_MESSAGES.items()},
@@ -50,7 +53,10 @@ class ReadTrace:
         self._waiting: dict[tuple[int, int], tuple[str, int]] = {}
         """The id and arrival time of each unanswered read, by connection and request."""
         self._urgent_round = 0
-        """The last heartbeat round that reads waited for."""
+        """The number of the last round of heartbeats that the leader sent because reads were waiting.
+
+        Heartbeats of other rounds, and their acknowledgements, are not traced here.
+        """
         self._second = 0
         self._counts: Counter[str] = Counter()
 

@@ -26,7 +26,10 @@ from consensus.trace.events import Numbering, TraceEvent
 SEGMENT_SUFFIX: Final = ".ndjson.gz"
 SEGMENT_BYTES: Final = 4 << 20
 RING_BYTES: Final = 160 << 20
-"""Enough for a lecture: with a page open, the default bank records up to 1.4 MiB a minute."""
+"""The default limit on the compressed size of a recording. Beyond it, the oldest events are deleted.
+
+It is enough for a lecture: with a page open, the default bank records up to 1.4 MiB a minute.
+"""
 KEYFRAME_EVENTS: Final = 5_000
 """Number of events between two keyframes. A reader replays at most this many events after a seek."""
 

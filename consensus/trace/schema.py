@@ -1,6 +1,7 @@
-"""The types and limits of the fields that :data:`~consensus.trace.events.KINDS` names, and their check.
+"""Defines the types and limits of the fields of trace events, and validates events against them.
 
-The limits are what pages and exports rely on, for example that a name is one line.
+Pages and exports rely on these limits, for example that a name is one line.
+:data:`~consensus.trace.events.KINDS` says which fields each kind of event has.
 """
 
 import sys
@@ -25,18 +26,21 @@ _DESCRIPTION_BY_PATTERN: Final = {
     _PATH_PATTERN: "that is an address of this site",
     _DIGITS_PATTERN: "of digits",
 }
-"""Phrases that replace the regular expressions in error messages, after the words "expected `str`"."""
+"""A readable phrase for each regular expression in the schema, to replace it in error messages.
+
+A message then says, for example, "expected `str` of digits".
+"""
 
 Int = Annotated[int, Meta(ge=-(2**63), le=2**63 - 1)]
 Time = Annotated[int, Meta(ge=0, lt=YEAR_10000_US)]
 Word = Annotated[str, Meta(max_length=WORD_CHARS_MAX, pattern=_LINE_PATTERN)]
-"""A name or an id: one line."""
+"""A name or an id: a short string without line breaks or other control characters."""
 Text = Annotated[str, Meta(max_length=TEXT_CHARS_MAX)]
 """Human-readable text; it may have several lines."""
 Path = Annotated[str, Meta(max_length=WORD_CHARS_MAX, pattern=_PATH_PATTERN)]
 """The URL path of a page of this site."""
 Digits = Annotated[str, Meta(pattern=_DIGITS_PATTERN)]
-"""A number as the key of a JSON object."""
+"""A number that is written as a string, as it must be when it is the key of a JSON object."""
 Number = Int | Annotated[float, Meta(ge=-sys.float_info.max, le=sys.float_info.max)]
 Ballot = tuple[Int, Int]
 Counts = dict[Word, Int]
@@ -108,9 +112,9 @@ class LinkFault(Struct):
 
 
 class Arguments(Struct):
-    """The arguments of a control command, in a ``ctl`` event.
+    """The arguments of an operator's command, such as failing a node, as a ``ctl`` event records them.
 
-    Unlisted arguments are allowed, because no code reads them.
+    Other arguments than these fields are allowed and not checked, because no code reads them.
     """
 
     node: Int | UnsetType = UNSET
@@ -163,7 +167,11 @@ _STRICTER_TYPES: Final[dict[tuple[str, str], Any]] = {
     ("map", "turned"): dict[Word, list[Int]],
     ("map", "args"): Arguments,
 }
-"""Stricter types for some fields, keyed by (rough type, field name)."""
+"""The exact types of the event fields that need more checks than their declaration gives.
+
+``events.KINDS`` declares only a rough type for each field, such as "text" or "list". The key here is that
+rough type and the field's name.
+"""
 
 
 def _build_event_struct(kind: str) -> type[Struct]:

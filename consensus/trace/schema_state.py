@@ -265,7 +265,10 @@ class Partitioner(Struct):
 
 
 class StateSchema(Struct):
-    """A whole state. The events in ``feed`` are checked separately."""
+    """The schema of the whole state that pages show, as a recording's keyframe stores it.
+
+    The recent events in ``feed`` are validated separately.
+    """
 
     q: Int
     ts: Time

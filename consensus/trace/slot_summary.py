@@ -17,7 +17,10 @@ ENTRY_WORDS: Final[dict[type, str]] = {
     for kind, words in ENTRIES.items()
     if words.word not in (TRANSFER.word, LOCK.word, DECISION.word)
 }
-"""The entries that are not listed here hold transactions; see :func:`_rows`."""
+"""The word that labels each type of log entry, for the types that hold no transactions.
+
+The other entries are labelled by their transactions; see :func:`_rows`.
+"""
 _INCIDENTAL: Final = tuple(dict.fromkeys(words.word for words in ENTRIES.values() if words.is_incidental))
 
 

@@ -26,17 +26,18 @@ from consensus.trace.slot_summary import slot_fields
 
 OPEN_MAX: Final = 64
 OPEN_S: Final = 5.0
-"""Maximum time that a slot stays open before it is applied."""
+"""Maximum time for which a slot is traced while it has not been applied."""
 OPEN_AFTER_APPLY_S: Final = 0.5
-"""Maximum time that a slot stays open after it is applied, while messages about it are outstanding."""
+"""Maximum time for which an applied slot is still traced, to catch the last messages about it."""
 SLOTS_PER_S: Final = 50
-"""Traffic is light up to this many slots per second.
+"""Traffic counts as *light* up to this many slots per second.
 
 In light traffic, the node records when it accepts, learns and applies any slot. In heavier traffic, it does
-so only for open slots. Messages are always recorded only for open slots.
+so only for the slots that were selected for tracing (*open* slots). Messages are recorded only for open
+slots, whatever the traffic.
 """
 EVENTS_PER_S: Final = 1_500
-"""The rate limit: further events in the same second are dropped."""
+"""The most events about slots that a node records in one second. Further ones are dropped."""
 MIDS_MAX: Final = 1_024
 """How many message ids are remembered, so that no message is recorded twice."""
 
@@ -93,19 +94,23 @@ class OpenSlot:
 
     def __init__(self, least: int, until_s: float) -> None:
         self.min_level = least
-        """The minimum level that a watcher needs in order to receive this slot's events."""
+        """The lowest level of detail at which a subscriber of the trace receives this slot's events."""
         self.until_s = until_s
         """The time on the steady clock at which the slot expires and is closed."""
         self.accept_received_event = 0
         self.chosen_by = 0
-        """The number of the event in which the last vote for the slot, or news that it is chosen, arrived."""
+        """The number of the trace event to name as the cause when this node learns that the slot is chosen.
+
+        That event is the arrival of the latest acceptance, or of a message that says that the slot is chosen.
+        """
         self.accepted = 0
         self.chosen = 0
         self.applied = False
         self.outstanding_messages: set[tuple[str, NodeId]] = set()
-        """The messages about this slot that are outstanding.
+        """The messages about this slot that are still expected, so that its tracing does not end before them.
 
-        ("accepted", peer) has yet to pass between the two nodes, and ("commit", peer) has yet to be sent.
+        ("accepted", peer) is an Accepted that is yet to be sent to that peer or received from it. ("commit",
+        peer) is the notice that the slot is chosen, which is yet to be sent to that peer.
         """
 
 
@@ -129,7 +134,7 @@ class SlotTrace:
         self._clock = clock
         self._wall_us = clock.wall_us
         self.level = -1
-        """The highest level among the watchers, or -1 if there is no watcher."""
+        """The highest level of detail that any subscriber of the trace wants; -1 if there is none."""
         self.open: dict[Slot, OpenSlot] = {}
         self._me = me
         self._others = frozenset(others)
@@ -140,10 +145,10 @@ class SlotTrace:
         self._event_number_by_mid: dict[str, int] = {}
         """The event number of each recently recorded message."""
         self._peer_watermark: dict[NodeId, Slot] = dict.fromkeys(others, 0)
-        """By peer: the highest watermark in a message from or to it."""
+        """For each other node, the highest watermark in any message that was exchanged with it."""
         self._highest_opened_slot: Slot = 0
         self._recorded_watermark: Slot = 0
-        """The highest watermark in a recorded event."""
+        """The highest slot that this node has recorded as chosen. Lower ones are not recorded again."""
         self._current_second = 0
         self._slots_this_second = 0
         self._events_this_second = 0
@@ -212,7 +217,7 @@ class SlotTrace:
         return True
 
     def was_traced(self, mid: str) -> bool:
-        """Whether the message was recorded already."""
+        """Whether the message with the id ``mid`` is among those that were recently recorded in the trace."""
         return mid in self._event_number_by_mid
 
     def _record_message(self, frame: Frame, index: int, head: Head) -> None:
@@ -250,7 +255,11 @@ class SlotTrace:
                 self._close_if_done(slot, ("commit", frame.peer))
 
     def _note_causes(self, peer: NodeId, head: Head, chosen_slots: list[OpenSlot], event_number: int) -> None:
-        """Remember a received message as the cause of later events."""
+        """Store the number of the event in which a message arrived, in the traced slots that it concerns.
+
+        Later events of those slots, such as accepting a value or learning that it is chosen, name it as their
+        cause.
+        """
         for open_slot in chosen_slots:
             open_slot.chosen_by = event_number
         message_slot = self.open.get(head.slot)
@@ -282,7 +291,10 @@ class SlotTrace:
     # --- events ------------------------------------------------------------------------------
 
     def count_slots(self, slots: int) -> None:
-        """Count newly accepted or applied ``slots``, to judge whether traffic is light."""
+        """Add newly accepted or applied ``slots`` to this second's count.
+
+        The count decides whether traffic is light enough to trace every slot.
+        """
         self._slots_this_second += slots
         self._advance_second()
 
@@ -304,7 +316,8 @@ class SlotTrace:
     def note_traced_transaction(self, slot: Slot, least: int) -> None:
         """Note that a slot that is being applied contains a traced transaction.
 
-        ``least`` is the minimum level of that transaction's events.
+        ``least`` is the lowest level of detail at which subscribers receive that transaction's events. They
+        then receive the slot's events at that level too.
         """
         open_slot = self.open.get(slot)
         if open_slot is not None:
@@ -335,7 +348,7 @@ class SlotTrace:
                     self._record_message(frame, index, head)
 
     def _record_event(self, kind: str, fields: Mapping[str, Any]) -> None:
-        """Record an event if its slot is open or traffic is light."""
+        """Record that a slot was accepted, chosen or applied, if it is being traced or traffic is light."""
         slot: Slot = fields["s"]
         if kind == "paxos.chosen":
             self._record_chosen(slot, fields)
@@ -389,7 +402,10 @@ class SlotTrace:
         return self._report_event(kind, min_level, fields, ts)
 
     def _advance_second(self) -> None:
-        """When a new second has begun, reassess whether traffic is light, and reset the counters."""
+        """If a new second has begun, decide from the count of slots whether traffic is light.
+
+        The counts of slots and events then start again from 0.
+        """
         second = int(self._clock.steady_s())
         if second != self._current_second:
             elapsed_s = max(1, second - self._current_second)
@@ -398,7 +414,7 @@ class SlotTrace:
             self._current_second = second
 
     def _close_expired(self) -> None:
-        """Close expired slots. The check runs at most a few times per second."""
+        """Stop tracing the slots whose time limit has passed. This checks at most a few times per second."""
         now_s = self._clock.steady_s()
         if now_s - self._last_expiry_check_s < OPEN_AFTER_APPLY_S / 2:
             return

@@ -8,10 +8,10 @@ from consensus.trace.events import TraceEvent
 
 KINDS: Final = frozenset(("tx.submit", "tx.lock", "tx.vote", "tx.decide", "tx.apply", "tx.reply"))
 CONVOY_KINDS: Final = {"tx.lock": "convoy.lock", "tx.apply": "convoy.apply"}
-"""The kinds of event that a convoy gets in place of a transaction's kinds.
+"""The new names for the kinds of event in which a convoy itself, not a member, locks or is applied.
 
-No client has submitted the convoy itself, so code that counts outcomes must not see a ``tx.apply`` for it. It
-must then have no ``tx.lock`` either, since that lock would never seem to be released.
+Code that counts ``tx.apply`` events must not count the convoy, which no client has submitted. Its ``tx.lock``
+is renamed too, since a lock without a ``tx.apply`` would seem never to be released.
 """
 _APPLYING_KINDS: Final = frozenset(("tx.decide", *CONVOY_KINDS, *CONVOY_KINDS.values()))
 ROWS_MAX: Final = 20_000
@@ -28,7 +28,10 @@ def is_convoy(tx: str) -> bool:
 
 
 def without_replays(steps: Iterable[TraceEvent]) -> list[TraceEvent]:
-    """One transaction's ``steps``, less those of a node that applies a slot again after a restart."""
+    """One transaction's trace events (``steps``), without the duplicates that a restart causes.
+
+    A restarted node applies its log again, and so reports the same events a second time.
+    """
     firsts: dict[object, TraceEvent] = {}
     for index, step in enumerate(steps):
         is_of_slot = step["k"] in _APPLYING_KINDS and "s" in step
@@ -41,8 +44,9 @@ def without_replays(steps: Iterable[TraceEvent]) -> list[TraceEvent]:
 def with_convoy(steps: list[TraceEvent], steps_of: Callable[[str], Iterable[TraceEvent]]) -> list[TraceEvent]:
     """Complete a transaction's trace events (``steps``) with those of the convoy in which it was decided.
 
-    ``steps_of`` returns the events for a convoy's id. They add the messages, and in a recording of release
-    0.6 all of two-phase commit. For a decided transaction, the events of attempts that gave way are left out.
+    ``steps_of`` returns the events for a convoy's id. Those include the messages, which are traced only under
+    that id. In a recording of release 0.6, they include all steps of two-phase commit. If the transaction is
+    decided, the events of its earlier attempts in other convoys are left out.
     """
     outcomes = [step for step in steps if step["k"] == "tx.apply"]
     if not outcomes:
@@ -174,7 +178,7 @@ class Rows:
         return self._rows.get(tx)
 
     def since(self, q: int) -> list[Row]:
-        """The rows whose order number is at least ``q``, in ascending order of that number."""
+        """The transactions' rows whose order number in the recording is at least ``q``, sorted by it."""
         return sorted(
             [row for row in self._rows.values() if row.json_fields["q"] >= q],
             key=lambda row: row.json_fields["q"],

@@ -36,14 +36,17 @@ CLIENT: Final = b"client".ljust(16, b".")
 ACCOUNTS: Final = 10
 BALANCE: Final = 100
 WAKES_MAX: Final = 200
-"""The most timer steps in a row, after which a node is considered stuck."""
+"""The most times in a row that a node's timers are fired before the node is considered stuck."""
 NODES: Final = 3
 _CONNECTION: Final = 1
-"""The id of the client's connection. :meth:`ManualCluster.request` uses this id by default."""
+"""The id of the simulated client's connection, under which the nodes' answers are collected.
+
+It must equal the default of :meth:`ManualCluster.request`.
+"""
 
 MOVE_US: Final = 1_000_000
 STEP_US: Final = 20_000
-"""Time in the trace between two replica steps of one move."""
+"""The time that passes between two replica steps in the trace that records the visitor's moves."""
 
 
 class MoveError(Exception):
@@ -68,7 +71,10 @@ class Sent(NamedTuple):
 
 
 class Unchecked(Checker):
-    """Checks nothing, so that a cluster with a safety rule switched off runs on until the damage shows."""
+    """A checker that checks no invariants.
+
+    With it, a cluster that has a safety rule switched off runs on until the damage is visible.
+    """
 
     def appended(self, record: Any) -> None: ...
     def booted(self, node: NodeId, replica: Any) -> None: ...
@@ -157,14 +163,18 @@ class SteppedCluster(ManualCluster):
         self.copies: dict[str, int] = {}
         """How many copies of each message, by name, are waiting on its link.
 
-        A message with no copy left can still be delivered again.
+        A message whose count is 0 can still be delivered, because a network may duplicate any message.
         """
         self.overwriting: Sent | None = None
         """The Accept that was held back because it would replace a chosen value."""
         self._name_by_key: dict[tuple[NodeId, NodeId, object], str] = {}
-        """The names in ``sent`` by (source, target, :func:`meaning_of` the message), to skip duplicates."""
+        """The name of each message in ``sent``, so that a resent message keeps its name.
+
+        The key is the source, the target, and :func:`meaning_of` the message, which is equal for messages
+        with the same effect.
+        """
         self.acting = (1, False)
-        """The node that makes the current move, and whether that move restarts it."""
+        """The node at which the current move happens, and whether that move restarts it."""
         self.payments: list[Item] = []
         super().__init__(topology=self.TOPOLOGY)
         self._open_session()
@@ -189,7 +199,7 @@ class SteppedCluster(ManualCluster):
         return checker_class(topology, cluster, self.whole)
 
     def end_move(self) -> None:
-        """Hook for checks that run once per move, not after each replica step. It may raise BrokenError."""
+        """Do nothing. A subclass may check invariants here, after each move, and raise BrokenError."""
 
     # --- moves -------------------------------------------------------------------------
 
@@ -208,7 +218,7 @@ class SteppedCluster(ManualCluster):
         raise MoveError(f"No such message was sent: {name}")
 
     def add_copies(self, name: str, count: int) -> None:
-        """Double (1) or drop (-1) a message that waits on its link."""
+        """Duplicate (``count`` is 1) or drop (``count`` is -1) a message that waits on its link."""
         if not self.copies[self.named(name).name]:
             raise MoveError(f"This message is not on its way: {name}")
         self.copies[name] += count

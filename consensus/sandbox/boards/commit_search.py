@@ -26,9 +26,9 @@ NODES: Final = (1, 2)
 
 
 class Budget(NamedTuple):
-    """The waits and restarts that one node may use, or has used.
+    """A number of waits and of restarts: either the search's limit for each node, or what a node has used.
 
-    A wait lets ten seconds pass, so that timers expire.
+    A *wait* lets ten seconds pass at the node, so that its timers expire.
     """
 
     waits: int = 1
@@ -134,7 +134,10 @@ class CommitSearch(BreadthFirstSearch[State]):
 
 
 class _OneNode(TwoClusters):
-    """Two clusters of which only one node acts. ``outgoing`` collects the messages that it sends."""
+    """Simulates one of the search's two nodes alone, to compute how an event changes that node's state.
+
+    The messages that the node sends are collected in ``outgoing``, and are not delivered.
+    """
 
     def __init__(self, node: NodeId) -> None:
         self.outgoing: list[Flight] = []
@@ -154,10 +157,13 @@ class _OneNode(TwoClusters):
             self.outgoing.append(flight)
 
     def _check(self, node: NodeId) -> None:
-        """Do nothing: the search itself compares the two nodes."""
+        """Skip the check after each step: the search finds violations by comparing both nodes' states."""
 
     def key(self) -> tuple[Any, ...]:
-        """Identifies the node's state, without clocks: its log and its progress in two-phase commit."""
+        """A key by which the search recognizes a state of the node that it has seen before.
+
+        The key covers the node's log and its progress in two-phase commit, but not its clock.
+        """
         replica = self.replica(self._node)
         log, coordinator, participant = replica.acceptor.log, replica.coordinator, replica.participant
         return (

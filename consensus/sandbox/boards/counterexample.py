@@ -58,9 +58,10 @@ def moves_of(path: Sequence[Event], cluster: SteppedCluster | None = None) -> li
 
 
 def _match_key(message: Message, slot_shift: int = 0) -> tuple[Any, ...]:
-    """A key for matching a message of the search with one of the stepped cluster.
+    """A key that is equal for a message in the exhaustive search and its counterpart on a board.
 
-    ``slot_shift`` is added to slot numbers, because the stepped cluster may be one slot ahead of the search.
+    ``slot_shift`` is added to slot numbers. A board's cluster may use an extra slot to open its client's
+    session, which the search does not.
     """
     if isinstance(message, Commit | Heartbeat | NewViewNotice):
         # All three announce a watermark (the slot up to which the log is chosen), so they count as one type.
@@ -70,11 +71,10 @@ def _match_key(message: Message, slot_shift: int = 0) -> tuple[Any, ...]:
 
 
 class StepBefore(NamedTuple):
-    """The moves before a violation, and the last move, which causes it.
+    """A counterexample as moves: those that lead up to a violation, and the ``last`` one, which causes it.
 
-    ``hash`` identifies the state before the last move. ``searched`` (the number of slots in the search) and
-    ``commit`` (whether it searched two-phase commit) are arguments for
-    :func:`~consensus.sandbox.boards.play.play`.
+    ``hash`` identifies the state before the last move. ``searched`` and ``commit`` select the cluster to play
+    the moves on, as the arguments of :func:`~consensus.sandbox.boards.play.play` do.
     """
 
     moves: list[str]

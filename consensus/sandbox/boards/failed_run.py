@@ -96,7 +96,7 @@ class _EffectCollector:
 
 
 class SteppedWorld(World):
-    """Runs normally until just before event number ``event``.
+    """A simulated run that proceeds by itself until just before event number ``event``, and then by moves.
 
     From then on, ``choose_move`` returns the move to make next, or raises an exception to stop.
     """
@@ -135,10 +135,10 @@ class SteppedWorld(World):
         return event_by_move
 
     def _move_name(self, queued_event: QueuedEvent) -> str:
-        """The name of the move that triggers an event.
+        """The name of the move that triggers ``queued_event``, such as ``deliver 1-2 Accept``.
 
-        The name is empty for a stale event, such as a timer of a crashed process. But the event at the head
-        of the queue always gets a name.
+        An event that can have no effect, such as a timer of a crashed process, gets an empty name. The first
+        event in the queue is an exception, so that the visitor can always follow the original run.
         """
         _, _, callback, argument = queued_event
         callback_name = callback.__name__

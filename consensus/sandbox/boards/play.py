@@ -29,7 +29,7 @@ MOVES_MAX: Final = 100
 AMOUNT_MAX: Final = 1_000
 _NODE_MOVES: Final = ("stand", "announce", "restart", "retry", "wait")
 _MESSAGE_NAME: Final = re.compile(r"\d-\d [A-Za-z]+( \d+)?")
-"""Source, target and type of a message, and a number if it is not the first of its type on that link."""
+"""Matches a message's name in a move, such as ``1-2 Accept`` or, for the second one, ``1-2 Accept 2``."""
 _PAYMENT: Final = re.compile(r"(\d) (\d{1,4})-(\d{1,4}) (\d{1,4})")
 """The operands of a ``pay`` move: node, payer, payee and amount."""
 

@@ -21,7 +21,10 @@ from consensus.simulation.tracing import Tracer
 
 LONGEST_S: Final = 10.0
 FAILED_RUN_LONGEST_S: Final = 120.0
-"""A failed simulation may have up to 200,000 steps before its violation."""
+"""The limit on processor time for a request that replays a failed simulated run.
+
+It is long because the run may have up to 200,000 steps before its violation.
+"""
 
 
 class Request(msgspec.Struct):
@@ -80,7 +83,10 @@ def _answer_requests_about(site: Connection, run: FailedRun, request: Request | 
     parent_pid = os.getpid()
 
     def fork_for_moves() -> list[str]:
-        """Fork for each request. Only the child returns, with that request's moves."""
+        """Fork a child for each request about ``run``. In the child, return that request's moves.
+
+        The parent never returns. It raises ``_NoMoreRequestsError`` when there is no further such request.
+        """
         nonlocal request
         while request is not None and request.run == run and not request.filmed:
             child_pid = os.fork()
@@ -104,7 +110,10 @@ def _answer_requests_about(site: Connection, run: FailedRun, request: Request | 
 
 
 def _read_request(site: Connection) -> Request | None:
-    """Wait for the next request, and start to limit its time. None if there is none."""
+    """Wait for the site's next request, and start the limit on the processor time that it may use.
+
+    Returns None if the site has hung up or stays idle.
+    """
     if not (line := site.next_request(IDLE_S)):
         return None
     request = msgspec.json.decode(line, type=Request)

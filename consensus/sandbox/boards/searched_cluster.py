@@ -30,9 +30,9 @@ class NodeState(NamedTuple):
 
 
 class SearchChecker(Unchecked):
-    """Replaces the checks of simulated runs with those of the search (see :meth:`check_move`).
+    """A checker that applies the invariants of the exhaustive Paxos search, once after each move.
 
-    It collects *votes*: accepted values that a node has synced to its disk.
+    For :meth:`check_move`, it collects *votes*: accepted values that a node has synced to its disk.
     """
 
     def __init__(self, *arguments: Any) -> None:
@@ -72,7 +72,10 @@ class SearchChecker(Unchecked):
 
 
 class SearchedCluster(SteppedCluster):
-    """Begins as the search does: node 1 leads, has sent heartbeats, and has proposed some slots."""
+    """A cluster in the initial state of the exhaustive Paxos search.
+
+    Node 1 leads, has sent heartbeats, and has proposed values for ``asks`` slots.
+    """
 
     def __init__(self, asks: int, filmed: bool = False) -> None:
         self._slot_count = asks
@@ -88,9 +91,10 @@ class SearchedCluster(SteppedCluster):
         """Do nothing: the search makes no payments, so it needs no session for them."""
 
     def _begin_payment(self) -> None:
-        """Set up the search's initial state instead of a payment.
+        """Set up the exhaustive search's initial state, instead of the payment that other boards begin with.
 
-        Send the heartbeats again. Then make the leader propose each slot, by asking it to open a session.
+        The last heartbeats of the setup are sent again, so that moves can deliver them. Then the leader is
+        asked to open some sessions, only so that it has a value to propose in each slot.
         """
         for flight in self._setup_heartbeats.values():
             self._send(flight)

@@ -15,7 +15,7 @@ from consensus.sandbox.boards.unwritten_votes import unwritten_votes
 from consensus.simulation.config import topology_of
 
 WAIT_US: Final = 10_000_000
-"""The time that a ``wait`` move lets pass. It exceeds the coordinator's timeout for votes."""
+"""The time that a ``wait`` move lets pass: long enough for the coordinator to give up waiting for votes."""
 PAYER: Final = 1
 PAYEE: Final = ACCOUNTS + 2
 """An account of the second cluster. Each cluster has ``ACCOUNTS`` accounts."""

@@ -49,12 +49,12 @@ def _send_without_sync(patch: Patch, message_type: type) -> None:
 
 
 def promise_only_in_memory(patch: Patch) -> None:
-    """Defect 1: the promise is sent before it is on disk."""
+    """Make an acceptor send its promise before the promise is on disk (defect 1 in tests/defects.md)."""
     _send_without_sync(patch, Promise)
 
 
 def accepted_only_in_memory(patch: Patch) -> None:
-    """Defect 1: the acceptance is sent before it is on disk."""
+    """Make an acceptor report an acceptance before the value is on disk (defect 1 in tests/defects.md)."""
     _send_without_sync(patch, Accepted)
 
 
@@ -77,9 +77,10 @@ def lowest_ballot_wins(patch: Patch) -> None:
 
 
 def commit_by_slot_alone(patch: Patch) -> None:
-    """Defect 6: a follower considers its accepted value chosen, whatever the ballot of that value.
+    """Make a follower consider its accepted value chosen, whatever the ballot of that value.
 
     A correct follower applies the leader's watermark only to values that it accepted in the leader's ballot.
+    This is defect 6 in tests/defects.md.
     """
     original_on_watermark = Acceptor.on_watermark
 
@@ -95,7 +96,7 @@ def commit_by_slot_alone(patch: Patch) -> None:
 
 
 def accepted_is_chosen(patch: Patch) -> None:
-    """Defect 25: a value counts as chosen as soon as one node accepts it."""
+    """Make a node consider a value chosen as soon as it accepts it (defect 25 in tests/defects.md)."""
     original_accept = Acceptor.accept
 
     def accept_as_chosen(self: Acceptor, ballot: Ballot, slot: int, value: bytes, traced: int = 0) -> int:
@@ -110,7 +111,7 @@ def accepted_is_chosen(patch: Patch) -> None:
 
 
 def accepts_below_the_promise(patch: Patch) -> None:
-    """Defect 3: an acceptor accepts proposals whose ballot is below its promise."""
+    """Make an acceptor accept proposals whose ballot is below its promise (defect 3 in tests/defects.md)."""
     original_on_accept = Acceptor.on_accept
 
     def accept_any_ballot(self: Acceptor, sender: int, message: Any) -> bool:
@@ -126,13 +127,19 @@ def accepts_below_the_promise(patch: Patch) -> None:
 
 
 def retries_run_again(patch: Patch) -> None:
-    """Defect 14: outcomes are not stored, so a retried transaction runs again."""
+    """Make clusters store no outcomes, so that a retried transaction runs again.
+
+    This is defect 14 in tests/defects.md.
+    """
     always_empty = property(fget=lambda self: {}, fset=lambda self, value: None)
     patch.setattr(Session, "outcomes", always_empty)
 
 
 def reads_without_a_round(patch: Patch) -> None:
-    """Defect 12: a leader answers linearizable reads without a heartbeat round to confirm that it leads."""
+    """Make a leader answer linearizable reads without a heartbeat round to confirm that it still leads.
+
+    This is defect 12 in tests/defects.md.
+    """
     original_on_read = Reads.on_read
 
     def on_read(
@@ -154,7 +161,10 @@ def reads_without_a_round(patch: Patch) -> None:
 
 
 def decision_leaves_before_it_is_chosen(patch: Patch) -> None:
-    """Defect 19: the coordinator's leader sends a decision before Paxos has chosen its log entry."""
+    """Make the coordinator's leader send a decision before Paxos has chosen the decision's log entry.
+
+    This is defect 19 in tests/defects.md.
+    """
     original_propose = Coordinator._propose
 
     def send_and_propose(self: Coordinator, tx: TxId, row: DecideRow) -> None:
@@ -230,7 +240,10 @@ def copy_is_activated_at_once(patch: Patch) -> None:
 
 
 def outcomes_stay_behind(patch: Patch) -> None:
-    """Defect 14: a payer's account moves to another cluster without the outcomes of its transactions."""
+    """Make a migration move a payer's account without the stored outcomes of its transactions.
+
+    A retry at the new owner can then pay again. This is defect 14 in tests/defects.md.
+    """
 
     def chunks_without_sessions(self: Source, number: int, since: int) -> Iterator[Chunk]:
         yield Chunk(accounts_to_send(self._state(), number), [])

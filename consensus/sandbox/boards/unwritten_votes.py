@@ -1,6 +1,7 @@
 """Switches off the rule that a participant logs its prepare record before it votes yes.
 
-Its leader keeps the yes in memory and locks nothing. It logs the record only when the commit arrives.
+With the rule off, the participant's leader keeps its yes vote only in memory, and locks nothing. It logs the
+prepare record only when the decision to commit arrives.
 """
 
 from typing import Final, NamedTuple
@@ -26,9 +27,10 @@ _MEMORY: Final[WeakKeyDictionary[Participant, dict[TxId, Yes]]] = WeakKeyDiction
 
 
 def unwritten_votes(participant: Participant) -> dict[TxId, Yes]:
-    """The yes votes that the participant holds only in memory. With the rule on, there are none.
+    """The yes votes that the participant has sent without logging a prepare record.
 
-    They are gone when the node crashes or stops leading.
+    There are such votes only after :func:`yes_only_in_memory` has switched a safety rule off. They are lost
+    when the node crashes or stops leading.
     """
     return _MEMORY.setdefault(participant, {})
 
@@ -91,7 +93,10 @@ def _prepare_committed(self: Participant) -> None:
 
 
 def _log_postponed(self: Participant, tx: TxId) -> bool:
-    """Log the commit that has waited for the prepare record of ``tx``. Returns False if none has waited."""
+    """Propose the commit of ``tx`` that was held back until the participant had logged its prepare record.
+
+    Returns False if no commit was held back.
+    """
     yes = unwritten_votes(self).pop(tx, None)
     if yes is None or yes.commit is None:
         return False

@@ -9,7 +9,7 @@ from typing import Any, Literal
 import msgspec
 
 type End = Literal["", "broken", "impossible", "kept", "over"]
-"""Why no further move is possible; :class:`View` explains the values."""
+"""Why no further move is possible on a board; empty if one is. :class:`View` explains the values."""
 
 
 class Turn(msgspec.Struct):
@@ -31,11 +31,11 @@ class RunView(msgspec.Struct):
 
 
 class Board(msgspec.Struct):
-    """What the page draws: a scene for the stage, its moves, and one sentence."""
+    """What the page shows of a board: its picture (``scene``), the moves on offer, and a caption."""
 
     scene: dict[str, Any] = {}
     offers: dict[str, list[tuple[str, str]]] = {}
-    """The moves on offer, as (label, move) pairs, by the kind and id of the object that they act on."""
+    """The moves on offer, as (label, move) pairs, for each object in the picture, such as ``node 2``."""
     caption: str = ""
 
 

@@ -16,15 +16,17 @@ from consensus.sandbox.sharding import small_map
 _CHARS_MAX: Final = {"name": 60, "title": 60, "task": 200, "level": 20}
 HINT_CHARS_MAX: Final = 200
 SETUP: Final = ("one", "bank", "map", "rule", "variant")
-"""The keys that say what the sandbox plays."""
+"""The fields of an exercise that set up its sandbox, such as the bank's size and the rule that is off."""
 GRAPH: Final = ("nets", "sides", "limit")
-"""The keys of an exercise on a pass of FM."""
+"""The fields of an exercise that give a hypergraph for the student to partition by hand."""
 
 
 class Exercise(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
-    """An exercise: its sandbox, task, goal and solution. If ``allowed`` is empty, every move is allowed.
+    """An exercise: the setup of its sandbox, and its task, goal and solution.
 
-    The ``solution`` goes on from the ``start``, as does each answer in ``must_pass`` and ``must_fail``.
+    ``start`` has the moves that are made before the student begins. ``allowed`` lists the moves that the
+    student may make; if it is empty, all are allowed. ``must_pass`` and ``must_fail`` hold sample answers
+    with which a teacher tests the goal. Like ``solution``, they list only the moves after ``start``.
     """
 
     name: str
@@ -50,7 +52,7 @@ class Exercise(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
     homework: bool = False
 
     def request(self, moves: tuple[str, ...]) -> Request:
-        """Build the request that plays ``moves`` in this exercise. They must begin with its ``start``.
+        """Build the request that plays ``moves``, which must begin with the exercise's opening moves.
 
         After the last move, a simulated bank runs on by itself. In the mode *One value*, the run stops there.
         """
@@ -198,8 +200,9 @@ def _check_allowed(exercise: Exercise) -> None:
 def _check_moves(key: str, before: Request, moves: tuple[str, ...]) -> None:
     """Play ``moves`` after ``before``, and raise ``RefusedError`` at the first impossible one.
 
-    That includes two mistakes that a sandbox tolerates, so that the same moves play with any rules:
-    delivering a message that is absent, and an ``until`` whose step never comes.
+    This is stricter than a sandbox. It also rejects delivering a message that is not in transit, and an
+    ``until`` whose protocol step never comes. A sandbox tolerates both, so that one list of moves can be
+    played with a safety rule on and off.
     """
     first = len(play(before).beats) - 1
     steps: list[str] = []

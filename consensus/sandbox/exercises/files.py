@@ -56,7 +56,8 @@ def opening_of(puzzle: Exercise) -> tuple[str, ...]:
     """The moves that are already made when the puzzle's page opens.
 
     These are the puzzle's ``start`` and, for a rule about disk writes, the move that makes those writes
-    visible. That move cannot be added to ``start``, or answers made with earlier releases would not match it.
+    visible. That move is not part of ``start``, because every answer must begin with ``start``, and answers
+    from earlier releases lack the move.
     """
     return (*puzzle.start, WATCH) if puzzle.rule in SENT_EARLY else puzzle.start
 

@@ -1,7 +1,7 @@
 """Judges a pass of the Fiduccia-Mattheyses method (FM) that a student makes by hand.
 
 The student writes ``move A`` to move a vertex, and finally ``keep 3`` to name the best prefix. This module
-never picks a move itself, and computes cuts and gains from their definitions, apart from the partitioner.
+never picks a move itself. It computes cuts and gains from their definitions, without the partitioner's code.
 """
 
 import re
@@ -84,7 +84,10 @@ class Pass(NamedTuple):
 
 
 class Step(NamedTuple):
-    """One beat of a pass. ``end`` is "wrong" after a mistake, and "kept" once a prefix is kept."""
+    """One beat of a student's pass of FM: the move, its caption, its picture, and the state after it.
+
+    ``end`` is "wrong" after a mistake, "kept" once the student has named the prefix to keep, and else empty.
+    """
 
     move: str
     caption: str

@@ -11,7 +11,7 @@ from consensus.sandbox.stories import Question
 
 
 class Graph(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A hypergraph and its split into two sides, written as in the fields of a link."""
+    """A hypergraph (``nets``) and its split into two ``sides``, as text in the format of a sandbox's link."""
 
     nets: str
     sides: str
@@ -23,8 +23,9 @@ class Beat(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_default
 
     Attributes:
         graph: the index of the story's graph that is partitioned.
-        show: which panel is shown beside the graph; empty for the usual ones. So that a question can ask for
-            them, ``nets`` hides the cut and the gains, and ``open table`` hides the gains of the next move.
+        show: selects a special view of the step; empty for the usual one. Some views hide numbers, so that a
+            question can ask for them: ``nets`` hides the cut and the gains, and ``open table`` hides the
+            gains of the next move.
         pick: a vertex whose gain the page explains, net by net.
     """
 

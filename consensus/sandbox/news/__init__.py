@@ -1,9 +1,9 @@
-"""Finds what is worth a beat in a happening, as facts (``facts.py`` has their sentences).
+"""Finds the *news* in an event of the sandbox: whatever is worth a beat with a caption.
 
-A *happening* is one event in the sandbox, such as the arrival of a message (``moment.py``).
+News consists of *facts*, each of which becomes a sentence (``facts.py``). The facts come from the trace
+events and messages that the replicas produce during the event (``moment.py``).
 
-What has no news passes in silence: heartbeats, housekeeping, and messages that change nothing. The facts come
-from the trace events and the messages of the replicas.
+An event without news gets no beat. Examples are heartbeats, housekeeping, and messages that change nothing.
 """
 
 from typing import Final

@@ -1,4 +1,4 @@
-"""The news of phase 2: a value is proposed, accepted, chosen, and then known to one node after another."""
+"""Finds the caption facts about phase 2 of Paxos: a value is proposed, accepted, chosen and learned."""
 
 from collections.abc import Iterator
 
@@ -260,7 +260,8 @@ def _how_it_knows(moment: Moment, node: NodeId, values: dict[Slot, bytes]) -> Fa
 def announcements(moment: Moment) -> Iterator[News]:
     """News that a leader announces a chosen slot to its followers.
 
-    In a bank of several clusters this gets no beat, since its many Paxos rounds already take enough beats.
+    There is such news only in a bank of one cluster. A transfer across clusters takes several Paxos rounds,
+    and would otherwise have too many beats.
     """
     for node, commit in moment.sent(paxos.Commit) if len(moment.bank.topology.clusters) == 1 else ():
         slot = commit.watermark

@@ -129,7 +129,8 @@ def with_reason(moment: Moment, applied: Fact) -> list[Fact]:
 def end_records(bank: Bank) -> list[Fact]:
     """Caption facts on the end records of two-phase commit that were chosen since the last beat.
 
-    Nothing waits for an end record, so it is only mentioned in another beat's caption.
+    A coordinator logs an *end record* once all participants have acknowledged its decision. Nothing waits for
+    this record, so it gets no beat of its own, and is only mentioned in the next beat's caption.
     """
     return _joined(
         [

@@ -232,9 +232,9 @@ class _Beat:
                 )
 
     def _disagreement(self) -> Iterator[Fact]:
-        """The fact that some nodes have decided on a wrong value, although no second value is chosen.
+        """The caption fact that some nodes consider a wrong value chosen, though no second one is chosen.
 
-        That happens if a node has decided too early.
+        That happens only with a rule switched off, if a node has settled on its value too early.
         """
         world, latest = self.world, self.all("decide", "learn", "chosen")[-1:]
         for event in latest if world.is_broken and len(world.chosen) < 2 else ():

@@ -51,7 +51,8 @@ class _Acceptor(Acceptor):
     def accept(self, ballot: Ballot, slot: Slot, value: bytes, traced: int = 0) -> Position:
         """Accept ``value``, even if the log holds another value with the same ballot.
 
-        That can happen without the rule ``accepted-ballot`` or ``fresh-ballot``.
+        One ballot can have two values only if the visitor has switched off the rule ``accepted-ballot`` or
+        ``fresh-ballot``.
         """
         if entry := self.log.get(slot):
             entry.ballot = BALLOT_NONE
@@ -63,7 +64,10 @@ class _Acceptor(Acceptor):
 
 
 class Member(Paxos):
-    """Proposer, acceptor and learner. ``knows`` is the value that it has learned to be chosen."""
+    """A node of single-decree Paxos, which is proposer, acceptor and learner (in Lamport's sense) at once.
+
+    ``knows`` is the value that it has learned to be chosen.
+    """
 
     def __init__(
         self, ctx: Context, promised: Ballot, vote: Vote | None, last_round: int, raises_promise: bool
@@ -116,9 +120,10 @@ class Member(Paxos):
         self.propose(values[SLOT].value if SLOT in values else self.wish.encode())
 
     def on_accept(self, sender: NodeId, message: Accept) -> None:
-        """Handle an Accept, and step down if it has replaced this proposer's own acceptance.
+        """Handle an Accept. If this node is proposing, and has now accepted another ballot, it steps down.
 
-        Without the rule ``promise``, even a lower ballot can do that.
+        Normally that ballot is higher than the node's own. With the rule ``promise`` switched off, it may be
+        lower.
         """
         super().on_accept(sender, message)
         if self.leader and self.vote and self.vote.ballot != self.leader.ballot:

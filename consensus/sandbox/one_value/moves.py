@@ -146,10 +146,10 @@ def _find(
     newer: int = 0,
     verb: str = "deliver",
 ) -> Flight | None:
-    """The matching message that is under way: the newest one, after skipping ``newer`` of them.
+    """Find a message in transit with this sender, receiver and kind: the newest, after skipping ``newer``.
 
-    If there is none, this records an ``absent`` event and returns None. That is no error, so that the same
-    moves play with any rules.
+    If there is none, this records an ``absent`` event and returns None. It raises no error, because one list
+    of moves must play with a rule on and off, although the rule changes which messages are sent.
     """
     alike = _alike(world, sender, receiver, kind, round)
     if newer < len(alike) and (verb == "drop" or receiver not in world.down):
@@ -168,9 +168,10 @@ def _alike(world: World, sender: NodeId, receiver: NodeId, kind: str, round: int
 
 
 def name_of(world: World, flight: Flight) -> str:
-    """The name of a message in moves, such as ``1-2 Accept 3`` for round 3.
+    """The name by which moves refer to a message: ``1-2 Accept 3`` is n1's Accept to n2 in round 3.
 
-    If a ballot is used twice, two such messages can be under way. The older one then has the suffix ``.1``.
+    With a rule switched off, a node may use a ballot twice, so two such messages can be in transit. The older
+    one then has the suffix ``.1``.
     """
     sender, receiver, round = flight.sender, flight.receiver, flight.ballot.round
     newer = _alike(world, sender, receiver, flight.kind, round).index(flight)

@@ -22,7 +22,10 @@ OPENING_APART: Final = "The acceptors must choose one value. Click a proposer to
 
 
 class Step(NamedTuple):
-    """One beat, with the state after it. ``world`` is not a copy, so it changes with the next step."""
+    """One beat of the mode *One value*, with the state after it.
+
+    ``world`` is not a copy, so it changes when the next step is computed.
+    """
 
     world: World
     facts: list[Fact]
@@ -45,7 +48,11 @@ class Step(NamedTuple):
 
     @property
     def end(self) -> str:
-        """The result, such as "X chosen" or "broken"; empty while nothing is broken and *Play* can go on."""
+        """The run's result: "broken" if safety is violated, or else a text such as "X chosen".
+
+        The latter is given only once no message is left for the Play button to deliver. Until then, this is
+        empty.
+        """
         chosen = self.world.chosen
         if self.world.is_broken:
             return "broken"

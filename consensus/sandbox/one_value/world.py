@@ -14,7 +14,7 @@ from consensus.sandbox.shape import one_cluster
 from consensus.sandbox.words import ballot_words
 
 KINDS: Final = {kind.__name__: kind for kind in (Prepare, Promise, Accept, Accepted, Nack, Chosen)}
-"""The messages that travel. A leader's heartbeat does not."""
+"""The types of message that this mode delivers, by name. Others, such as heartbeats, are discarded."""
 ANSWERS: Final = ("Promise", "Accepted", "Nack")
 
 type EventKind = Literal[
@@ -107,7 +107,7 @@ class World:
         self.members = {node: self._boot(node) for node in self.disks}
         self.down: set[NodeId] = set()
         self.flights: list[Flight] = []
-        """The newest is last."""
+        """The messages in transit, the newest last."""
         self.events: list[Event] = []
 
     @property
@@ -117,7 +117,7 @@ class World:
 
     @property
     def decided(self) -> dict[NodeId, str]:
-        """The first value that each node has learned or decided on, even if the node has crashed since."""
+        """For each node, the first value that it has considered chosen, even if it has crashed since."""
         return {each.node: each.value for each in reversed(self.events) if each.kind in ("decide", "learn")}
 
     @property
@@ -137,9 +137,9 @@ class World:
         return list(by_node.values())
 
     def promises(self, ballot: Ballot) -> list[int]:
-        """The indexes of the events of the promises that the proposer of ``ballot`` has counted.
+        """The promises that the proposer of ``ballot`` has counted, as indexes into ``events``.
 
-        The proposer's own promise is part of its ``want`` event.
+        For the proposer's own promise, the index is that of the ``want`` event, in which it began the ballot.
         """
         want = self._indexes(ballot, "want")[-1]
         own = [want] if ballot.node in self.acceptors else []

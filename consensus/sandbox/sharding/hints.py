@@ -1,4 +1,7 @@
-"""How the bank itself finds an account: without a directory. ``protocol/shard_map.py`` has the real map."""
+"""A small model of how the bank finds an account's owner: by hints in a shard map, without a directory.
+
+It serves the sharding demo. ``protocol/shard_map.py`` has the real shard map.
+"""
 
 
 class Hints:
@@ -9,9 +12,9 @@ class Hints:
 
     def __init__(self, owners: dict[int, int]) -> None:
         self.homes = {account: [cluster] for account, cluster in owners.items()}
-        """The cluster of each account, in each of its epochs."""
+        """For each account, the clusters that have owned it, in order. The index in the list is the epoch."""
         self.heard = dict.fromkeys(owners, 0)
-        """The epoch of the client's hint about each account."""
+        """For each account, the epoch of the newest hint that the client has heard about its owner."""
 
     @property
     def client_map(self) -> dict[int, int]:

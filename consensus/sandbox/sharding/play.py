@@ -1,4 +1,7 @@
-"""From moves to captions and scenes. Each move is one beat, and nothing happens by itself."""
+"""Plays the visitor's moves in the sharding demo, and turns them into captions and pictures.
+
+Each move is one beat, and nothing happens between moves.
+"""
 
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
@@ -24,7 +27,10 @@ _TRAFFIC: Final = {
 
 
 def steps(traffic: str, moves: Sequence[str]) -> Iterator[tuple[str, SmallMap]]:
-    """Yield each beat's move with the map after it. The map changes when the next beat is asked for."""
+    """Yield the opening beat and then one beat for each move, as pairs of (move, state after it).
+
+    The state is always the same object, so it changes when the caller asks for the next beat.
+    """
     state = SmallMap(traffic)
     yield "", state
     for move in moves:

@@ -12,15 +12,18 @@ ACCOUNTS: Final = range(1, 13)
 NAMES: Final = [str(account) for account in ACCOUNTS]
 CLUSTERS_MIN, CLUSTERS_MAX = 3, 4
 SEED: Final = 2_221_391
-"""The seed of the hashes.
+"""The seed of the hash functions that place accounts on clusters.
 
-Twelve accounts are too few to behave like the average. This seed was picked so that the share of accounts
-that move is what theory predicts for a large bank.
+With only twelve accounts, results vary widely from seed to seed. With this seed, adding a cluster moves the
+share of accounts that theory predicts for a large bank.
 """
 RING_POINTS: Final = 2
 """The number of points that each cluster has on the ring of consistent hashing."""
 ROUNDS: Final = 30
-"""The planner sees each transfer so often, since it moves nothing for a gain that may be chance."""
+"""How many copies of each of the demo's transfers the partitioner is given.
+
+It moves no account for a gain that may be due to chance, so one copy of each would be too little traffic.
+"""
 MIGRATIONS: Final = ("add", "remove", "move", "learn", "split")
 """The visitor's moves that count as migrating accounts.
 
@@ -28,7 +31,10 @@ Choosing another placement does not count: it shows where the accounts would hav
 """
 VERBS: Final = ("place", "traffic", "ask", "late", *MIGRATIONS)
 RULES: Final = ("ranges", "hash", "ring")
-"""The placements that decide where each account is. Under the others, the visitor does."""
+"""The placement schemes that compute each account's cluster by a formula.
+
+Under the other schemes, the visitor can move accounts freely.
+"""
 PLACEMENTS: Final = (*RULES, "directory", "hints")
 TRAFFIC: Final = {
     "neighbours": [*pairwise([*ACCOUNTS, 1])],
@@ -60,14 +66,20 @@ class LateHint(NamedTuple):
 
 
 class SmallMap:
-    """The owners of the accounts, and what the client believes. At first, three clusters own ranges."""
+    """The state of the sharding demo: each account's owner, and the owner that the client believes in.
+
+    At first, each of three clusters owns a range of accounts.
+    """
 
     def __init__(self, traffic: str) -> None:
         self.traffic = _one_of(traffic, tuple(TRAFFIC), "traffic")
         self.placement, self.clusters = "ranges", CLUSTERS_MIN
         self.owners = self._by_rule("ranges")
         self.before = self.owners
-        """The owners before the last move. Accounts that are moved by hand, one after another, add up."""
+        """The owners before the last move, from which the demo counts how many accounts have migrated.
+
+        Consecutive ``move`` commands count as one move here, so their migrations add up.
+        """
         self.copy = self.owners
         """The owners that the client believes in."""
         self.hints: Hints | None = None
@@ -77,7 +89,7 @@ class SmallMap:
         self.verb = ""
         """The first word of the visitor's last move."""
         self._forwards: dict[tuple[int, int], int] = {}
-        """By account and former owner, the cluster to which it went from there."""
+        """For each (account, former owner), the cluster to which the account went from that owner."""
 
     @property
     def transfers(self) -> list[tuple[int, int]]:
