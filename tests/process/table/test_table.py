@@ -229,6 +229,7 @@ async def grow(table: Table) -> None:
     earlier = table.payers[-len(PAYERS) :]
     await hold_and_pay(table)
     cluster = await table.world.grow()
+    await table.world.release()
     await table.world.gather((payer.transfers[0][0] for payer in earlier), cluster)
 
 

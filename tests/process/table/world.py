@@ -15,7 +15,7 @@ import requests
 from msgspec.structs import replace
 
 from consensus.cli.replace import with_node_replaced
-from consensus.client import connect
+from consensus.client import connect, formation
 from consensus.client.admin_client import AdminClient
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Node, Topology
@@ -210,14 +210,19 @@ class World:
 
     async def grow(self) -> int:
         """The steps of docs/operations.md. Returns the new cluster."""
-        old_nodes, grown = list(self.bank.topology.nodes), with_new_cluster(self.bank.topology, [HOST])
+        grown = with_new_cluster(self.bank.topology, [HOST])
         new_ports = [node.port for node in self.bank.topology.nodes.values()] + ports.free_ports(1)
-        self._adopt(replace(topology_file.with_ports(grown, new_ports), init=False))
+        self._adopt(topology_file.with_ports(grown, new_ports))
         self.bank.spawn(max(grown.nodes))
-        for node in old_nodes:
-            self.bank.restart(node)
-        await self.restart_site(kills=False)
+        await formation.form(self.bank.topology, self.bank.secret, WAIT_S)
+        self._adopt(replace(self.bank.topology, init=False))
         await self.ready()
+
+        async def all_have_heard() -> None:
+            statuses = await self.bank.statuses()
+            assert all(grown.clusters[-1].id in status["serving"] for status in statuses.values())
+
+        await eventually(all_have_heard)
         return grown.clusters[-1].id
 
     async def replace_leader(self) -> None:
