@@ -91,7 +91,7 @@ class Accounts(BankView):
         statuses=(200, 202),
     )
     async def post(self, request: HttpRequest) -> Answer[schemas.Transaction]:
-        """New accounts get the bank's next ids, and a balance of 0. `opened` has the first and last id.
+        """Opens accounts with the bank's next ids and a balance of 0. `opened` has the first and last id.
 
         An opening is a transaction, so its key, `retry` and statuses are as for `POST /api/transactions/`.
         """
@@ -185,7 +185,7 @@ def _possible_owners(
 class AccountCount(BankView):
     @documented("The number of accounts", params=(AT_LEAST,), errors=(503,))
     async def get(self, request: HttpRequest) -> schemas.AccountCount:
-        """The accounts are numbered from 1 to `count`.
+        """Returns the number of accounts. Their ids run from 1 to `count`.
 
         The count includes the new accounts of every request to open accounts that has been answered.
         """
@@ -228,7 +228,7 @@ class Balances(BankView):
         errors=(404, 409, 503),
     )
     async def get(self, request: HttpRequest) -> schemas.Balances:
-        """Each balance is as fresh as `consistency` guarantees, just as if its account were read alone.
+        """Reads several balances, each as fresh as `consistency` guarantees for a read of one account.
 
         The clusters are read independently, so the result is not a consistent snapshot; `/api/audit/` is.
         """
@@ -330,7 +330,9 @@ class Audit(BankView):
         errors=(503,),
     )
     async def get(self, request: HttpRequest) -> schemas.Audit | StreamingHttpResponse:
-        """Each cluster appends a marker to its log, and together the markers define the cut.
+        """Counts all money in a consistent snapshot of the clusters, called a cut.
+
+        Each cluster appends a marker to its log, and together the markers define the cut.
 
         A transaction counts in all of its clusters or in none, so the total is exact even during transfers.
         The cut does not preserve real-time order: if two transactions share no account, the cut may include

@@ -51,7 +51,10 @@ transaction's deadline starts when it is sent, so a slow machine would miss the 
 sent together.
 """
 LARGE_BATCHES_MAX: Final = 4
-"""Further large batches wait. The bank holds all outcomes of a batch until the whole batch is stored."""
+"""The most batches of more than :data:`SMALL_BATCH` transactions that run at once. Others wait.
+
+This limits the nodes' memory, since they keep all outcomes of a batch until the site has stored its answer.
+"""
 SMALL_BATCH: Final = 100
 """A batch of at most this many transactions does not wait behind the large ones."""
 YIELD_EVERY: Final = 250
@@ -67,7 +70,11 @@ def _create_bank_client() -> BankClient:
 
 
 bulk_hindrance: Hindrance | None = None
-"""The site sets it to :func:`.paying.lost_keys.hindrance`, which itself needs the gateway."""
+"""The check that the bank client calls before it sends each part of a bulk request, and may stop it.
+
+At its start, the site sets this to :func:`.paying.lost_keys.hindrance`. That module imports this one, so it
+cannot be imported here.
+"""
 client_factory: Callable[[], BankClient] = _create_bank_client
 
 
@@ -120,7 +127,10 @@ class Gateway:
         For each cluster: the incarnation and the bank's identity when it was asked, and its origin.
         """
         self.list_read_in = (0, "")
-        """The incarnation and the bank in which ``undone`` has last asked for the list of clusters."""
+        """The incarnation and the bank's identity when :mod:`.lookup.undone` last reloaded the clusters.
+
+        That module reloads the list of clusters only once for each such pair.
+        """
         self._batch_slots = asyncio.Semaphore(BATCH_OUTSTANDING_MAX)
         self._large_batches = asyncio.Semaphore(LARGE_BATCHES_MAX)
 
@@ -153,9 +163,10 @@ class Gateway:
         return topology().accounts if self._client is None else self._client.last_account
 
     async def count_accounts(self, at_least: AccountId) -> AccountId:
-        """The number of accounts; or a lower bound on it, if the bank is known to have ``at_least`` accounts.
+        """Count the bank's accounts, as far as needed to tell whether there are ``at_least`` that many.
 
-        The lower bound is never less than ``at_least``. Raises a Problem if no cluster can tell.
+        A result below ``at_least`` is exact. Any other may be less than the true number. Raises a Problem if
+        no cluster can tell.
         """
         if at_least <= self.last_account:
             return self.last_account

@@ -12,9 +12,10 @@ UNFINISHED: Final = Q(is_draft=False, is_dropped=False) & (Q(ended__isnull=True)
 UNCOMMITTED: Final = ~Q(outcome="committed")
 ID_TAIL: Final = 8
 SESSION_TAIL: Final = 2
-"""For searches by suffix, this many last characters of a batch's session are indexed.
+"""The number of characters at the end of a batch's session id that are indexed.
 
-``ID_TAIL`` is the same for a transaction id.
+Pages shorten a transaction id to its end, and users search for that. For a transaction that has its own row,
+the last ``ID_TAIL`` characters of its id are indexed.
 """
 
 
@@ -83,7 +84,7 @@ class Referenced(RecordRow):
 
 
 class ReferencedLeg(models.Model):
-    """Finds the transactions of one account among all that share a reference."""
+    """Links an account to a transaction with a reference, so that a search can filter by both."""
 
     reference = models.CharField(max_length=140)
     account = models.BigIntegerField()
@@ -99,7 +100,10 @@ class ReferencedLeg(models.Model):
 
 
 class KeptLeg(models.Model):
-    """Lists the stored transactions of an account in order (:mod:`.lookup.account_order`)."""
+    """Links an account to a stored transaction that names it.
+
+    These rows list an account's transactions in order (:mod:`.lookup.account_order`).
+    """
 
     account = models.BigIntegerField()
     kept = models.ForeignKey(Kept, models.DO_NOTHING, db_constraint=False, db_index=False)
@@ -128,7 +132,7 @@ class KeptLeg(models.Model):
 
 class Batch(models.Model):
     body = models.BinaryField()
-    """The JSON body, compressed with zlib."""
+    """The JSON body of the site's answer to the batch, compressed with zlib."""
     payers = models.BinaryField(null=True)
     """Up to release 0.9, in place of ``legs``: the payer of each item, as a MessagePack list."""
     legs = models.BinaryField(null=True)
@@ -205,10 +209,16 @@ class StoredSession(models.Model):
     id = models.CharField(max_length=32, primary_key=True)
     """The session's id in hex."""
     last = models.BigIntegerField()
-    """The highest number that was stored, or whose loss was accepted."""
+    """The session's highest transaction number that this database has stored.
+
+    If an admin has accepted that the database lost higher ones, it is the highest of those.
+    """
     lost_from = models.BigIntegerField(default=0)
     lost_to = models.BigIntegerField(default=0)
-    """The first and the last number whose loss an admin has accepted; 0 if there are none."""
+    """With ``lost_from``, the range of the session's transaction numbers that the database has lost.
+
+    The range is recorded when an admin accepts the loss. Both ends are 0 until then.
+    """
 
     def __str__(self) -> str:
         return f"{self.id} up to {self.last}"
@@ -219,7 +229,7 @@ class Database(models.Model):
 
     random_id = models.CharField(max_length=32)
     first_site = models.TextField(default="")
-    """The URL of the bank's first site, if that site uses this database."""
+    """The URL of the first site in the bank's topology, if that site uses this database."""
 
 
 class FormerOwner(models.Model):
@@ -264,7 +274,7 @@ class Bulk(models.Model):
 
     id = models.CharField(max_length=16, primary_key=True)
     owner = models.CharField(max_length=150)
-    """The owner of ``key``, as in :class:`Claim`."""
+    """The user who sent the Idempotency-Key ``key``. Different users may use the same key."""
     key = models.CharField(max_length=200)
     body_hash = models.CharField(max_length=64)
     actor = models.CharField(max_length=150)
@@ -274,16 +284,19 @@ class Bulk(models.Model):
     updated = models.DateTimeField(db_index=True)
     ended = models.DateTimeField(null=True)
     reason = models.CharField(max_length=64, default="")
-    """Why the last runner left it incomplete; "" if it did not."""
+    """Why the request stopped before all its transfers had an outcome; "" if it did not stop early."""
     detail = models.TextField(default="")
     runner = models.CharField(max_length=16)
-    """The token of the only runner that may write to this row."""
+    """The token of the task that is sending this request. Only that task may save its progress."""
     incarnation = models.BigIntegerField(null=True)
     bank = _bank_field()
     progress = models.BinaryField(null=True)
     """The bank client's progress, compressed with zlib. Null means that nothing was sent."""
     decisions = models.BinaryField(null=True)
-    """The log positions that release 0.3 stored. They are now part of the progress."""
+    """Where in the logs the request's transactions were decided, if release 0.3 stored this row.
+
+    Later releases store that in ``progress``.
+    """
     is_draft = models.BooleanField(default=False)
     """Whether it is an upload that nobody has confirmed yet."""
     is_dropped = models.BooleanField(default=False)
@@ -330,12 +343,12 @@ class BulkStart(models.Model):
 
 
 class BulkChanges(models.Model):
-    """What a :class:`Bulk` has changed in one block of accounts (:mod:`.lookup.change_sources`)."""
+    """The changes that a :class:`Bulk` has made to a range of accounts (:mod:`.lookup.change_sources`)."""
 
     bulk = models.ForeignKey(Bulk, models.CASCADE)
     block = models.BigIntegerField(db_index=True)
     changes = models.BinaryField()
-    """Account, version and balance of each change, as 64-bit integers."""
+    """For each change: the account, its new version and its new balance, as 64-bit integers."""
 
     def __str__(self) -> str:
         return f"changes by {self.bulk_id}"

@@ -1,4 +1,8 @@
-"""The form that opens accounts. It keeps its Idempotency-Key until the outcome is final."""
+"""Handles the form that opens accounts.
+
+The form keeps its Idempotency-Key until the outcome is final, so submitting it again opens no further
+accounts.
+"""
 
 from django.contrib import messages
 from django.http import HttpRequest, HttpResponse

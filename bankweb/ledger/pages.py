@@ -54,7 +54,7 @@ _LEVELS: Final = {"committed": messages.SUCCESS, "aborted": messages.WARNING}
 
 
 async def cluster(request: HttpRequest) -> HttpResponse:
-    """``/``: the stage and its views. Template ``cluster.html``."""
+    """``/``: the home page, which shows the stage. The template is ``cluster.html``."""
     if "recording" in request.GET:
         return await recording_pages.recording(request, request.GET["recording"])
     if re.fullmatch(r"[0-9]{1,18}", request.GET.get("scenario", "")):
@@ -109,7 +109,7 @@ async def _list_context(filters: FilterForm, cursor: str, owner: str) -> dict[st
 async def render_transactions(
     request: HttpRequest, context: dict[str, Any], status: int = 200
 ) -> HttpResponse:
-    """The whole page, with empty forms and the newest transactions unless ``context`` has others."""
+    """Render the Transactions page. Unless ``context`` has search results, it lists the newest ones."""
     if "found" not in context:
         context = await _list_context(FilterForm({}), "", keys.owner_of(request)) | context
     defaults = {"bulk_form": BulkForm(), "kept_max": history.kept_max()}
@@ -188,7 +188,8 @@ async def _pay(request: HttpRequest, form: TransferForm) -> tuple[KeptTransactio
 async def _did_nothing(owner: str, key: str) -> bool:
     """Whether the earlier request with the Idempotency-Key ``key`` was refused, and so had no effect.
 
-    Any other request would be running, or have left its key or the key's hash in the database.
+    A request that was not refused is either still running, or has left its key in the database. If that key
+    has expired, its hash is there instead.
     """
     with contextlib.suppress(DatabaseError):  # sending reports the error
         is_taken = keys.is_running(owner, key) or await keys.find(owner, key)

@@ -86,7 +86,7 @@ BATCH_MAX: Final = 10_000
 
 
 class Batch(RequestBody):
-    """A batch; its transactions are checked one by one."""
+    """The body of a batch request. The schema accepts any `items`, since each is validated separately."""
 
     items: Any
 
@@ -481,7 +481,10 @@ class Statement(Page[StatementLine]):
 
 # The number of accounts in a range, and their lowest, highest and total balance.
 class AccountSummary(Body):
-    """`min` and `max` are null when the range holds no account."""
+    """The number and the total of the balances in a range of accounts, and the lowest and highest.
+
+    `min` and `max` are null when the range holds no account.
+    """
 
     count: int
     min: int | None

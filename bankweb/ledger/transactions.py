@@ -118,7 +118,7 @@ class TransactionBatch(BankView):
         errors=(409, 422, 503),
     )
     async def post(self, request: HttpRequest) -> Answer[schemas.BatchResult]:
-        """The transactions run in no particular order. Results are returned in the order of the request.
+        """Runs a batch of transactions in any order, and returns the results in the request's order.
 
         The body is a list, or `{"items": […]}`. If one item is invalid, the whole batch is refused and has no
         effect.
@@ -193,7 +193,10 @@ def _members(cluster: ClusterId, steps: list[Document]) -> list[NodeId]:
 class AmbientTraffic(BankView):
     @documented("Ambient traffic")
     async def get(self, request: HttpRequest) -> schemas.Ambient:
-        """The site itself sends ten transfers per second, so that pages always show activity."""
+        """Returns the state of the ambient traffic.
+
+        That is ten transfers per second, which the site itself sends so that pages always show activity.
+        """
         return ambient().row()
 
     @documented(
@@ -202,7 +205,7 @@ class AmbientTraffic(BankView):
         errors=(503,),
     )
     async def post(self, request: HttpRequest) -> schemas.Ambient:
-        """The choice is stored, so it survives a restart of the site."""
+        """Turns the ambient traffic on or off. The choice survives a restart of the site."""
         switch = read_body(request, schemas.AmbientSwitch)
         await ambient().switch(on=switch.on, actor=actor_of(request))
         return ambient().row()

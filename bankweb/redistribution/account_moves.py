@@ -24,7 +24,10 @@ from consensus.protocol.types import AccountId
 from consensus.redistribution.mover import MoveBatch
 
 PLANS_MAX: Final = 50
-"""An account's moves are looked up in this many of the newest manual plans, and as many automatic ones."""
+"""How many of the newest redistributions are searched for the moves of an account.
+
+The limit applies separately to those that users started and to automatic ones.
+"""
 UNNAMED_ACTORS: Final = ("", "local")
 CAUSES: Final = {
     records.MOVE: "It was moved by hand. A later plan may move it again.",

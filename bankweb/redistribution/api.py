@@ -37,7 +37,7 @@ VERTEX_WEIGHTS = Param("vertex_weights", "bool", "Weigh each account by its acce
 class Redistributions(BankView):
     @documented("List redistributions", params=(CURSOR, LIMIT))
     async def get(self, request: HttpRequest) -> schemas.RedistributionPage:
-        """Newest first."""
+        """Lists the redistributions, newest first."""
         rows, next_page = await newest_rows(request, records.newest)
         return schemas.RedistributionPage([documents.summary(row) for row in rows], next_page)
 
@@ -104,7 +104,7 @@ class UploadedPartition(BankView):
 class RedistributionDetail(BankView):
     @documented("A redistribution", errors=(404,))
     async def get(self, request: HttpRequest, redistribution: str) -> schemas.RedistributionDetail:
-        """Its initial, predicted and observed metrics, its progress and its moves."""
+        """Returns a redistribution's initial, predicted and observed metrics, its progress and its moves."""
         record = await records.find(redistribution)
         if record.status in (PLANNING, PLANNED):
             await gatherer().gather()  # fetch the latest traffic from the nodes
@@ -262,7 +262,7 @@ class Automatic(BankView):
         body=schemas.TriggerSettings,
     )
     async def post(self, request: HttpRequest) -> schemas.Trigger:
-        """Omitted settings do not change."""
+        """Changes the settings of the trigger that starts redistributions. Omitted ones do not change."""
         changes = members(read_body(request, schemas.TriggerSettings))
         settings = await records.trigger()
         for name, value in changes.items():

@@ -35,20 +35,25 @@ from consensus.trace.events import FAULT_STATES, RETURN_KINDS, TraceEvent
 _log = logging.getLogger(__name__)
 
 AFTERMATH_S: Final = 0.15
-"""The wait before a batch's events are fetched.
+"""How long to wait after a migration before its events are fetched from the nodes for a clip.
 
-By then the followers have learned of its last slot, and the leaders have finished their counts.
+By then the followers have learned that its last slot is chosen, and the leaders have counted the transfers
+that it delayed.
 """
 LEAD_S: Final = 0.3
-"""Events are fetched from this long before the batch began, to allow for the request's way to the node.
+"""A migration's events are fetched from this long before it began, so that the first are not missed.
 
-The request gives a duration and not a time, because the nodes' clocks differ.
+The nodes' clocks differ from the site's, so the site asks for the last so many milliseconds. A node counts
+those back from when the request arrives, and this margin allows for the request's delay.
 """
 OUTAGE_S: Final = 1.0
-"""A fault that began this long before a batch, and lasts, can still hold it up."""
+"""A node's fault counts as possibly delaying a migration if it began at most this long before it."""
 FEED_EVENTS_MAX: Final = 50_000
 NEAR_US: Final = 500_000
-"""If a batch waited long, its clip keeps only events this close to its rounds, a fault or an election."""
+"""A migration's clip has only the events within this time of one of its rounds, a fault or an election.
+
+That leaves out the idle time of a migration that had to wait long.
+"""
 BYTES_MAX: Final = 256 << 10
 RETRIES_MAX: Final = 10
 """If a batch's clip lacks a Paxos round, another batch is recorded instead, at most this many times."""
@@ -129,9 +134,10 @@ class BatchClips:
         return [each for each in self._faults if each.began > since_s and nodes.issuperset(each.nodes)]
 
     async def _choose_the_one_in_a_fault(self) -> None:
-        """Among the batches that ran near a fault, choose the one whose clip shows the fault.
+        """Among the migrations that ran into a node's fault, choose the one to store as a clip of a fault.
 
-        This waits for the other nodes to report their timeouts, which tell when a leader's fault began.
+        That is the one that met the latest fault, and among several the slowest. This first waits for the
+        nodes' reports, because their timeouts tell when a leader's fault began.
         """
         while candidates := self._near_a_fault.copy():
             nodes = {node for batch, _ in candidates for node in _nodes_of(batch)}
@@ -157,9 +163,9 @@ class BatchClips:
             del self._claims[role]
 
     async def _held_events(self, nodes: Iterable[NodeId], move: str, since_s: float) -> list[TraceEvent]:
-        """Fetch the events since ``since_s`` that ``nodes`` have held back instead of reporting them.
+        """Fetch the trace events since ``since_s`` that ``nodes`` keep in memory without reporting them.
 
-        When this returns, the live feed has all their other events.
+        When this returns, the events that the nodes do report have reached the site's live feed too.
         """
         await asyncio.sleep(AFTERMATH_S)
         events: list[TraceEvent] = []
@@ -215,10 +221,11 @@ def _nodes_of(batch: MoveBatch) -> list[NodeId]:
 
 
 def cut(plan: str, batch: MoveBatch, state: State, events: list[TraceEvent]) -> bytes | None:
-    """Make the clip of ``batch`` as compressed JSON; None if it lacks a round or is too large.
+    """Make the clip of the migration ``batch`` from ``events``, as compressed JSON.
 
-    Its member ``move`` is the batch's id in the trace. If an event occurs twice in ``events``, the time of
-    the first is used.
+    Returns None if a Paxos round of the migration is missing from the events, or if the clip is too large.
+    The clip's field ``move`` is the migration's id in the trace. An event that occurs twice in ``events`` is
+    included once, with the time of its first occurrence.
     """
     own = [event for event in events if event.get("plan") == plan and event.get("part") == batch.number]
     if not own:
@@ -260,9 +267,10 @@ def _identity(event: TraceEvent) -> Hashable:
 
 
 def _is_held_loss(event: TraceEvent) -> bool:
-    """Whether ``event`` reports a lost message for which the node also keeps an event in memory.
+    """Whether ``event`` reports a lost message that the node also records among its events in memory.
 
-    A lost message has no id, so :func:`_identity` could not recognise the two events as duplicates.
+    A clip is made from both the reported events and those in memory, so it must leave this one out. The usual
+    removal of duplicates (:func:`_identity`) would miss it, because a lost message has no id.
     """
     return event["k"] == "msg.drop" and ("move" in event or event.get("m") in ("accept", "accepted"))
 

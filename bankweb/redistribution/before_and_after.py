@@ -31,7 +31,10 @@ TRANSFERS_PER_ACCOUNT: Final = 4.5
 That is enough for a good plan, and accounts with a balance of 10 seldom run out of money.
 """
 TRANSFERS_USUAL: Final = 40_000
-"""A small bank gets this many for steady rates, if its balances allow it."""
+"""The number of transfers to measure before the plan, if a small bank would otherwise get fewer.
+
+Fewer transfers give unsteady rates. The number is reduced if it would empty the accounts.
+"""
 TRANSFERS_RANGE: Final = (1_000, 450_000)
 SPEEDUP_MIN: Final = 1.1
 """A plan that predicts a smaller speed-up is not applied.
@@ -72,7 +75,7 @@ class BeforeAndAfter:
         self._totals = self._phase_began = Totals()
         self._phase = "before"
         self._count = 0
-        """The transfers after which the phase is over; 0 if something else ends it."""
+        """The number of transfers after which the benchmark's present phase ends; 0 if no count ends it."""
         self._has_load = True
         self._news = asyncio.Event()
 

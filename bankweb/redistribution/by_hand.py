@@ -40,9 +40,9 @@ EXAMPLE: Final = {
 FM escapes one local minimum and gets stuck in the next, however it breaks ties. Coarsening finds the groups.
 """
 EXAMPLES: Final = {"1": EXAMPLE | {"nets": EXAMPLE["nets"].replace("1-4x4", "1-4x2")}, "2": EXAMPLE}
-"""The example hypergraphs, by the value of ``example`` in a link.
+"""The example hypergraphs, by the value of the URL's parameter ``example``.
 
-A link that has a step or moves, but names no graph, refers to example 1.
+If a URL has a step or moves of the partitioner but names no hypergraph, it means example 1.
 """
 _stepping: Final = asyncio.Lock()
 """Lets only one graph be computed at a time. Any viewer may submit a graph, and each takes a process."""

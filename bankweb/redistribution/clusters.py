@@ -30,9 +30,9 @@ class Standing(NamedTuple):
     accounts: int
     state: schemas.ClusterState
     is_known: bool
-    """False just after the site has started.
+    """Whether the site has heard enough from the nodes for ``accounts`` and ``state`` to be reliable.
 
-    ``accounts`` and ``state`` then assume that no account has moved.
+    It is false just after the site has started. Those two fields then assume that no account has moved.
     """
 
 

@@ -19,7 +19,7 @@ from bankweb.rest.views import BankView
 class Clusters(BankView):
     @documented("List clusters with their nodes", errors=(503,))
     async def get(self, request: HttpRequest) -> ClusterPage:
-        """Each cluster is listed with the range of accounts that it owned initially.
+        """Lists the clusters, each with its nodes and the range of accounts that it owned initially.
 
         If several nodes claim to lead a cluster, `leader` is the node with the highest ballot.
         """
@@ -86,7 +86,7 @@ class Resize(BankView):
 class Rejoin(BankView):
     @documented("End a cluster's drain", errors=(404, 409, 503))
     async def post(self, request: HttpRequest, cluster: int) -> ClusterStanding:
-        """The cluster may get accounts again, for example by `fill/`. It needs an admin.
+        """Lets a drained or draining cluster get accounts again, for example by `fill/`. It needs an admin.
 
         If the drain's moves are not over, they are aborted. If the cluster is being resized, that ends.
         """

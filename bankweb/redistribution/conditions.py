@@ -21,7 +21,10 @@ SHARE_TOLERANCE_PCT: Final = 3.0
 STEADY_TOLERANCE: Final = 0.05
 """A throughput that has changed by less than this share has stayed the same."""
 BUSIER_FACTOR: Final = 1.5
-"""The machine has become busier if its load average per CPU has risen by this factor, and by more than 1."""
+"""The factor by which the load average per CPU must rise for the machine to count as busier.
+
+The average must also rise by more than 1. A busier machine may explain a throughput below the prediction.
+"""
 
 
 def expected_tps(now_tps: float, before_pct: float, after_pct: float) -> float:
@@ -38,7 +41,10 @@ def speedup(before_pct: float, after_pct: float) -> float:
 
 
 def would_slow(before_pct: float, after_pct: float) -> bool:
-    """Whether :func:`expected_tps` would fall. This is also known while no load runs."""
+    """Whether changing the share across from ``before_pct`` to ``after_pct`` would lower the throughput.
+
+    Unlike :func:`expected_tps`, this needs no measured throughput, so it also works for an idle bank.
+    """
     return _mean_cost(after_pct) > _mean_cost(before_pct)
 
 

@@ -26,10 +26,13 @@ from consensus.trace.events import TraceEvent
 BEFORE_US: Final = 5_000_000
 """The latency before the moves is measured over this long before the first batch."""
 SPANS_MAX: Final = 600
-"""The most points in the latency curve. Beyond that, neighbours are merged, so each covers twice the time."""
+"""The most points in the curve of the latency over time.
+
+When there are more, neighbouring points are merged, so that each covers twice the time.
+"""
 MARKS_MAX: Final = 200
 REMEMBERED_MAX: Final = 100_000
-"""A transfer that is turned away again counts once, unless so many others were turned away in between."""
+"""How many refused transfers are remembered, so that one that is refused again is counted only once."""
 
 type Histogram = dict[int, int]
 
@@ -42,7 +45,7 @@ class _Stored(msgspec.Struct):
     spans: dict[int, Histogram] = {}
     """A histogram of latencies for each interval of ``span_us``, by the interval's start time."""
     periods: dict[str, Histogram] = {}
-    """``before``, ``during`` and ``after`` the moves."""
+    """A histogram of the transfers' latencies for each of ``before``, ``during`` and ``after`` the moves."""
     marks: list[schemas.TimelineMark] = []
     transfers: int = 0
     turned_away: dict[str, int] = {}

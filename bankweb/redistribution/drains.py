@@ -27,7 +27,10 @@ class Drains:
         self._rows: dict[ClusterId, Drain] = {}
         self._change_count = 0
         self.known_drained: set[ClusterId] = set()
-        """Closed clusters that were found to own nothing, and to owe no decision."""
+        """The clusters whose drain was found to be complete, so that the nodes need not be asked again.
+
+        Such a cluster owns no account, and no other cluster waits for a decision from it.
+        """
 
     @property
     def closed(self) -> set[ClusterId]:

@@ -37,7 +37,7 @@ TIES_AFTER_MAX: Final = 500
 VERIFY_S: Final = 5.0
 """The time after the last move over which the observed figures are measured."""
 FLOWING_S: Final = 2.0
-"""A drain or a fill is measured only if there was traffic this shortly before its end."""
+"""How recently the bank must have had traffic for the effect of a drain or a fill to be measured."""
 LEAD_IN_S: Final = 2.0
 """The site's demonstration traffic runs this long before the first move, to learn the usual latency."""
 LOOKBACK_S: Final = 10
@@ -65,7 +65,10 @@ def experiment(row: Redistribution) -> Experiment:
 
 
 class Execution:
-    """``phase`` is ``migrate`` while accounts move, then ``verify`` while the effect is measured."""
+    """Carries out the moves of the redistribution ``row``, and measures their effect.
+
+    ``phase`` is ``migrate`` while accounts move, then ``verify`` while the effect is measured.
+    """
 
     def __init__(self, row: Redistribution, stored_batches: list[MoveBatch], load: OwnLoad) -> None:
         self.row, self.load = row, load
@@ -75,7 +78,10 @@ class Execution:
         """The batches that are in progress, by number."""
         plan = records.unpacked(row.plan)
         self._transfers: list[list[int]] | None = plan.get("transfers")
-        """The few transfers that the plan is for, if it is such a plan."""
+        """The accounts of each transfer that the plan was made for, if it was made for only a few transfers.
+
+        It is None for a plan from a whole window of traffic.
+        """
         self._moves = moves = [AccountMove(*move[:3]) for move in plan["moves"]]
         self._clusters = {cluster for move in moves for cluster in (move.source, move.target)}
         self.mover = Mover(
@@ -121,7 +127,10 @@ class Execution:
             self.load.start()
 
     async def run(self) -> None:
-        """If this is cancelled, the row stays as it is, and the site's next start resumes it."""
+        """Move the accounts, measure the effect, and store how the redistribution ended.
+
+        If this is cancelled, the stored redistribution stays as it is, and the site's next start resumes it.
+        """
         try:
             await self._move_and_measure()
         except Exception as error:
@@ -134,7 +143,10 @@ class Execution:
             await self.load.stop()
 
     def _lost_cluster(self) -> str:
-        """A message if a cluster that the moves need has been retired, as during a pause; otherwise ""."""
+        """A message that names a retired cluster that the moves need; "" if there is none.
+
+        A cluster can be retired while the redistribution is paused.
+        """
         retired = self._clusters & {cluster.id for cluster in topology().retired}
         return f"cluster {min(retired)} is retired" if retired else ""
 

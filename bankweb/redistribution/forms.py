@@ -55,7 +55,10 @@ class PlanForm(forms.Form):
 
 
 class MoveForm(forms.Form):
-    """``accounts`` is typed as "21, 30-40", and cleaned to ranges of (first, last)."""
+    """The form that moves ``accounts`` to the cluster ``to``.
+
+    The user types the accounts as in "21, 30-40", and the form converts them to ranges of (first, last).
+    """
 
     accounts = forms.CharField(error_messages={"required": f"{capfirst(account_ranges.HINT)}."})
     to = forms.IntegerField(required=False, error_messages={"invalid": "A cluster is a number."})

@@ -112,7 +112,7 @@ class Keeper(Listener):
         self._kept: LastTraffic | None = None
         self._has_read = False
         self._grouped_until_ms = 0.0
-        """The end of the traffic in which groups were last sought."""
+        """The time of the newest transaction from which the groups of trading accounts were last computed."""
         self._result: tuple[float, Sample] | None = None
 
     def note_result(self, measured: Sample) -> None:
@@ -213,7 +213,10 @@ def _origin() -> TrafficOrigin:
 
 
 def _sample_of(transactions: Sample, blocks: Ids) -> Sample:
-    """A random sample of ``transactions``, of which the same share crosses clusters under ``blocks``."""
+    """Draw at most :data:`SAMPLED_MAX` of ``transactions`` at random, preserving their share across.
+
+    ``blocks`` has the owner of each account, which decides whether a transaction crosses clusters.
+    """
     import numpy as np
 
     count = transactions.count

@@ -35,11 +35,17 @@ if TYPE_CHECKING:
     from consensus.redistribution.partitioner.traffic import Sample
 
 SPANS_S: Final = (2.0, 10.0)
-"""Traffic is measured over the first span that has ``SPAN_TRANSACTIONS_MIN``."""
+"""The lengths of the two periods over which the map may measure the present traffic.
+
+The longer is used only if the shorter has fewer than ``SPAN_TRANSACTIONS_MIN`` transactions.
+"""
 SPAN_TRANSACTIONS_MIN: Final = 200
 TIES_NOW_MAX: Final = 200
 SHARED_S: Final = 0.4
-"""Open maps share an answer for so long. It is less than the pause between two polls of one map."""
+"""How long the map's computed figures are reused for the requests of other browsers.
+
+It is shorter than a browser's polling interval, so each poll of one browser still gets new figures.
+"""
 _LIMITS: Final = frozenset({"max_moves", "price", "epsilon", "load_epsilon"})
 LAST_TRANSFERS: Final = {
     "trial": "the last trial transfers",

@@ -24,7 +24,10 @@ from consensus.trace.events import TraceError
 from consensus.trace.reader import Recording
 
 PLANS_MAX: Final = 6
-"""A recording's map shows this many redistributions, the last ones. Of earlier ones it has only the moves."""
+"""The most redistributions that the map of a recording shows in full. They are the newest ones.
+
+For earlier ones, the map shows only that the accounts move.
+"""
 
 
 def _micros(time: datetime.datetime) -> int:
@@ -49,7 +52,9 @@ def _recorded(path: Path, rows: list[Redistribution], last_us: int | None) -> li
 
 
 async def contents_of(path: Path, last_us: int | None = None) -> list[dict[str, Any]]:
-    """The ``Content`` (``static/js/map/story.js``) of each redistribution in a recording, oldest first.
+    """The data from which the map plays each redistribution in the recording at ``path``, oldest first.
+
+    Each item has the form of ``Content`` in ``static/js/map/story.js``.
 
     Raises:
         TraceError: the recording cannot be read.

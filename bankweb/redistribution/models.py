@@ -61,18 +61,18 @@ class Redistribution(models.Model):
     cause = models.CharField(max_length=16, default="")
     own_traffic = models.BooleanField(default=False)
     ours = models.JSONField(null=True)
-    """What our own planner predicts, for comparison with an uploaded partition.
+    """The metrics that the bank's own partitioner predicts, for comparison with an uploaded partition.
 
-    :class:`.schemas.Redistribution` describes this field, and also ``method``, ``cause`` and ``own_traffic``.
+    :class:`.schemas.Redistribution` has the details.
     """
     last_traffic = models.JSONField(null=True)
-    """A :class:`.schemas.EffectOnLastTraffic`."""
+    """How the moves change the share across of the last traffic (:class:`.schemas.EffectOnLastTraffic`)."""
     series = models.JSONField(default=list)
     """Measurements over time, a row per second (see :class:`.schemas.RedistributionDetail`)."""
     costs = models.JSONField(null=True)
-    """A :class:`.schemas.Costs`."""
+    """How much the moves have blocked accounts and delayed transfers (:class:`.schemas.Costs`)."""
     timeline = models.BinaryField(null=True)
-    """What :mod:`.costs` has counted, packed like ``plan``."""
+    """The latencies and delayed transfers that :mod:`.costs` has counted, as JSON compressed with zlib."""
 
     def __str__(self) -> str:
         return f"{self.key} {self.status}"
@@ -137,7 +137,10 @@ class Trigger(models.Model):
     high_pct = models.FloatField(default=30.0)
     """The trigger fires if the cross-cluster percentage of a window exceeds this."""
     low_pct = models.FloatField(default=20.0)
-    """After refusals, the trigger rests for some windows, unless the percentage drops below this."""
+    """A share across below this percentage, with an even load, ends the trigger's rest.
+
+    The trigger *rests* (starts no plan) for some periods after a plan was refused as not worth its moves.
+    """
     load_high_pct = models.FloatField(default=60.0)
     """The trigger also fires if the busiest cluster's load exceeds the mean by more than this percentage."""
     window_s = models.FloatField(default=30.0)

@@ -1,4 +1,4 @@
-"""The names that replays gave to the live bank's accounts."""
+"""Looks up the names that accounts got when a file of transfers was replayed on the live bank."""
 
 from collections.abc import Mapping
 

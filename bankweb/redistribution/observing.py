@@ -29,7 +29,10 @@ OWN_RATE_SPAN_S: Final = 1.5
 """The site's demonstration traffic runs for at least this long before a plan, to measure its throughput."""
 POLL_S: Final = 0.5
 POLL_MIN_S: Final = 0.1
-"""The next poll comes sooner than ``POLL_S`` if the window is about to be full, but not sooner than this."""
+"""The shortest pause between two checks of whether there is enough traffic for a plan.
+
+The usual pause is ``POLL_S``. It is shortened if enough traffic is expected sooner.
+"""
 PATIENCE_S: Final = 20.0
 """How long a plan waits for traffic when none arrives.
 

@@ -15,7 +15,10 @@ if TYPE_CHECKING:
     from consensus.redistribution.partitioner.traffic import Ids, Sample
 
 SAMPLING_POINTS: Final = 1.0
-"""The map's sample and a plan's window may differ by so much in their share across."""
+"""Two shares across count as equal if they differ by less than this many percentage points.
+
+The map and a plan draw different samples of the same traffic, so their figures differ a little by chance.
+"""
 
 
 def fitted_to(window: Sample, target: Ids, until_ms: float) -> dict[str, float | str]:

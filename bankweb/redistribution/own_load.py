@@ -34,12 +34,15 @@ Each sends its next transfer when it has an answer, so the throughput rises as f
 CLIENTS_MIN: Final = 4
 CLIENTS_STEP: Final = 10
 PACE_S: Final = 0.25
-"""The number of clients is adjusted at this interval.
+"""The interval at which the number of clients that send trial transfers is adjusted.
 
-It is halved if the site is so busy that the adjustment runs more than one interval late.
+The number of clients is halved if the site is so busy that an adjustment is more than one interval late.
 """
 TRADERS_MAX: Final = 12_000
-"""In a larger bank only so many accounts trade, or a plan would have to wait for millions of transfers."""
+"""The most accounts that take part in the trial transfers.
+
+A plan needs several transfers for each such account, so in a large bank it would otherwise wait for millions.
+"""
 TRANSFERS_PER_TRADER: Final = GOOD_TRANSFERS_PER_ACCOUNT
 TRANSFERS_MIN: Final = 3_000
 COMMUNITY_SEED: Final = 1
@@ -50,7 +53,11 @@ It is the benchmarks' default, so their preset ``communities`` has the same grou
 DURATION_MAX_S: Final = 600.0
 BACKOFF_S: Final = 0.2
 UNLOCK_SHARE: Final = 1 / 3
-"""A participant unlocks one round after the answer, which takes about this share of a transfer's time."""
+"""The fraction of a cross-cluster transfer's latency for which the receiver stays locked afterwards.
+
+In a real payment, the participant unlocks one Paxos round after the client has its answer. Zero transfers
+lock nothing, so :class:`ZeroSender` imitates that delay.
+"""
 
 
 class ZeroSender:

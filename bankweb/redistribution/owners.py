@@ -19,7 +19,10 @@ from consensus.protocol.types import NodeId
 from consensus.trace.fold_moves import OWNERS_MAX
 
 QUIET_S: Final = 1.5
-"""How long to wait after a move. Nodes report more often than this, so the move's events arrive in time."""
+"""How long no account must have moved before the site reads the shard map to find missed moves.
+
+Nodes report more often than this, so a move whose events were only on their way is not taken for missed.
+"""
 TRIES_MAX: Final = 5
 """Maximum number of attempts to read the shard map from all clusters. The next move starts new attempts."""
 ROWS_MAX: Final = 1_000
@@ -31,10 +34,16 @@ class OwnersWatch(Listener):
 
     def __init__(self) -> None:
         self._last_reported: dict[NodeId, tuple[int, int]] = {}
-        """The incarnation and the epoch (a count of moves) in each node's last report."""
+        """The incarnation and the ``epoch`` in each node's last report.
+
+        Here ``epoch`` is the node's counter of moves, so a change shows that accounts have moved.
+        """
         self._last_move_seen_at = 0.0
         self._announced = (0, 0)
-        """The incarnation and the last account of the newest ``map.opened``."""
+        """The incarnation and the highest account that the last event ``map.opened`` has announced.
+
+        That event tells the pages of newly opened accounts, and is sent again only when this pair grows.
+        """
         self.jobs = Jobs("adding the shard map to the trace")
 
     def on_report(

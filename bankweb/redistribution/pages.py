@@ -37,13 +37,17 @@ TRAFFIC_TIMEOUT_S: Final = 0.3
 """How long the Shards page waits for the nodes' statistics."""
 _ACCOUNT_DIGITS_MAX: Final = 12
 LOAD: Final = {"preset": "communities", "duration": 600.0, "clients": 24, "amount": 1, "warmup": 0.0}
-"""The benchmark load that makes traffic for a user's own partitioner.
+"""The options of the benchmark that a user can start on the Shards page to create traffic.
 
-It has few clients, so that the site keeps some CPU time.
+The user can download that traffic and give it to another partitioner. The benchmark has few clients, so that
+the site keeps some CPU time.
 """
 LOAD_NAME: Final = "communities, from the redistribution page"
 OBSERVE_S: Final = 900.0
-"""How long a plan waits for traffic that it does not bring itself. The user can stop the wait."""
+"""How long a plan started on the Shards page waits for enough traffic, unless the site sends that itself.
+
+The user can stop the wait.
+"""
 BUTTON_LABELS: Final = {
     "abort": "Stop here",
     "pause": "Pause moves",
@@ -67,7 +71,11 @@ COMMANDS_BY_STATUS: Final = {
 
 
 class Button(NamedTuple):
-    """A button below the map. ``static/js/panels/livemap.js`` shows and hides it from then on."""
+    """A button below the map that sends a command, such as ``pause``, to a redistribution.
+
+    ``is_shown`` is only its state when the page loads. Later, ``static/js/panels/livemap.js`` shows and hides
+    it.
+    """
 
     command: str
     label: str
@@ -219,7 +227,10 @@ async def redistributions(request: HttpRequest) -> HttpResponse:
 
 
 async def _act(request: HttpRequest, action: str, forms: dict[str, Any]) -> Redistribution | None:
-    """Carry out a valid form, and return the redistribution that it has begun, if any."""
+    """Carry out the ``action`` of a validated form of the Shards page, such as starting a plan or a load.
+
+    Returns the redistribution that the action has begun, if any.
+    """
     actor, load = actor_of(request), current_load()
     if action in START_LABELS:
         options = forms["plan_form"].options() | ({"traffic": action} if action in ("few", "own") else {})
@@ -370,7 +381,10 @@ def _state_context(row: Redistribution) -> dict[str, Any]:
 def _bars(
     figures: list[tuple[str, dict[str, Any]]], effect: list[tuple[str, float]], *, with_rates: bool
 ) -> list[tuple[str, str, float, list[tuple[str, float]]]]:
-    """For each measure that is known: its title, its unit, the value of a full bar, and the named values."""
+    """The bar charts of a redistribution's share across and throughput, where their values are known.
+
+    Each chart is (title, unit, the value of a full bar, the label and value of each bar).
+    """
     shares = [(label, one["cross_shard_pct"]) for label, one in figures if one.get("window") != 0]
     rates = [(label, one["throughput_tps"]) for label, one in figures if one.get("throughput_tps")]
     bars = [

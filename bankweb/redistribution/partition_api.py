@@ -37,7 +37,7 @@ _FILE_BODY: Final = {"text/plain": OpenApiTypes.BINARY, "application/gzip": Open
 
 
 def document(row: Partition) -> schemas.Partition:
-    """A partition, without the internal name of its stored file."""
+    """The REST body that describes a partitioning job. It omits the internal name of the stored file."""
     row = partitions.partitions().current(row)  # a running job has newer progress in memory
     partition = schemas.Partition(**row.to_json(), result=row.result)
     partition.parameters = {name: value for name, value in row.parameters.items() if name != "file"}
@@ -47,7 +47,7 @@ def document(row: Partition) -> schemas.Partition:
 class PartitionList(BankView):
     @documented("List partitions", params=(CURSOR, LIMIT))
     async def get(self, request: HttpRequest) -> schemas.PartitionPage:
-        """Newest first."""
+        """Lists the jobs that partition uploaded hypergraphs, newest first."""
         rows, next_page = await newest_rows(request, records.newest)
         return schemas.PartitionPage([document(row) for row in rows], next_page)
 
@@ -58,7 +58,10 @@ class PartitionList(BankView):
         errors=(503,),
     )
     async def post(self, request: HttpRequest) -> schemas.Partition:
-        """The body is the file, in hMETIS format, optionally gzipped. Fetch the result by the returned id."""
+        """Queues a job that partitions the hypergraph in the body, an hMETIS file that may be gzipped.
+
+        Fetch the result by the returned id.
+        """
         query = read_query(request, *_NUMERIC_PARAMS, NAME)
         file_name = query.pop("name")
         row = await partitions.partitions().begin(read_bytes(request), file_name, query, actor_of(request))
@@ -82,7 +85,10 @@ class PartitionDetail(BankView):
 class PartitionDownload(BankView):
     @documented("The parts as a file", {(200, "text/plain"): OpenApiTypes.STR}, errors=(404, 409))
     async def get(self, request: HttpRequest, partition: int) -> HttpResponse:
-        """The format of hMETIS and KaHyPar: a line per vertex with the number of its part, from 0."""
+        """Returns a job's result in the format of hMETIS and KaHyPar.
+
+        That is a line for each vertex, with the number of its part, counted from 0.
+        """
         row = await records.find(partition)
         response = HttpResponse(await partitions.parts(row), "text/plain; charset=ascii")
         response["Content-Disposition"] = content_disposition_header(

@@ -19,7 +19,10 @@ from consensus.redistribution.plans import is_warm
 
 LISTED_MAX: Final = 20
 PICTURED_MAX: Final = 400_000
-"""With more vertices or pins there is no picture, since each view of the page reads the file again."""
+"""The most vertices, and the most pins, that a hypergraph may have for its partition to be drawn.
+
+A pin is one vertex of one net. Each view of the page parses the file again, which is slow for a larger one.
+"""
 EXAMPLE: Final = b"""% two groups of four, and one net that joins them
 9 8
 1 2

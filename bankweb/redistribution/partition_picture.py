@@ -12,7 +12,10 @@ if TYPE_CHECKING:
 VERTICES_MAX: Final = 1_000
 PINS_MAX: Final = 5_000
 SAMPLE_PINS: Final = 700
-"""The sample of a larger graph has this many pins at most."""
+"""A hypergraph that is too large to draw whole is drawn by random nets with this many pins at most.
+
+A pin is one vertex of one net.
+"""
 SIZE: Final = 1_000
 """The width and height of the picture, in SVG units."""
 LABEL_ROOM: Final = 40
@@ -20,7 +23,10 @@ DOT_MAX: Final = 40
 NUMBERED_MAX: Final = 8
 """Vertices are drawn on rings, with their numbers, if there are at most four parts of at most this size."""
 TWISTS: Final = tuple(step / 50 for step in range(3, 50))
-"""The turns of the rings that are tried, in the order of preference."""
+"""The rotations, as fractions of a full turn, to try when each part's vertices are drawn on a ring.
+
+The rotation that best keeps the lines clear of other vertices is used. In a tie, the earliest wins.
+"""
 HUES: Final = 12
 """The number of colours; further parts repeat them."""
 GOLDEN_ANGLE: Final = math.pi * (3 - math.sqrt(5))

@@ -27,7 +27,7 @@ REUSE_FACTOR: Final = 5
 That limits the site's work for a large bank.
 """
 REUSE_PER_TRANSACTION_S: Final = 30e-6
-"""The live map's picture is also cached for at least this long per transaction in it.
+"""The least time for which the live map's picture is cached, per transaction that it was computed from.
 
 A picture of many transactions changes slowly, and computing it slows the load that it shows.
 """

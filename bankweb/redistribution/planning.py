@@ -31,9 +31,16 @@ FEW: Final = "few"
 OWN: Final = "own"
 
 DRIFT_PERIODS: Final = 8
-"""A window in which the traffic has changed is cut into so many periods. Any other is one period."""
+"""If the traffic's pattern has changed within the window, the planner splits it into this many periods.
+
+A window of steady traffic is planned as one period.
+"""
 PERIOD_MIN: Final = 1_000
-"""The figures of a shorter period are mostly chance, or the order in which a bulk's transfers ended."""
+"""The fewest transactions in each of the periods into which the planner splits changing traffic.
+
+The share across of fewer transactions would depend mostly on chance, or on the order in which the transfers
+of one bulk happened to end.
+"""
 MISSES_MAX: Final = 10
 AUTO_WAIT_S: Final = 300.0
 THROUGHPUT_SPAN_S: Final = 5.0
@@ -73,7 +80,7 @@ class Planning:
         self.observing: Observing | None = None
         """The wait for enough traffic, while it is in progress; otherwise None."""
         self.picture: PictureMembers | None = None
-        """Set as soon as the groups are found."""
+        """The data from which the map draws the accounts; None until their groups are found."""
         self._locked, self._given = locked or set(), given
         traffic = row.options.get("traffic", RECORDED)
         self._traffic = AUTO if traffic == OWN else traffic

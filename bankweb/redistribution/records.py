@@ -157,7 +157,10 @@ async def newest_with_moves(*, made: bool = False) -> list[Redistribution]:
 
 
 async def newest_planner_pictures(incarnation: int | None, count: int) -> list[bytes | None]:
-    """The pictures of the last ``count`` plans that moved accounts in ``incarnation``, newest first."""
+    """The stored maps of the last ``count`` plans that moved accounts in ``incarnation``, newest first.
+
+    Only a partitioner's plans count: not rollbacks, drains, fills or moves by hand.
+    """
     query = Redistribution.objects.filter(purpose=PLAN, undoes="", moved__gt=0, incarnation=incarnation)
     return await store.read(lambda: list(query.order_by("-id").values_list("picture", flat=True)[:count]))
 

@@ -1,4 +1,8 @@
-"""Says in words what a plan's figures leave open: how sure they are, when the moves pay, what is unfair."""
+"""Writes the remarks that accompany a plan's figures.
+
+They say, for example, how certain the prediction is, how soon the moves repay their cost, and whether an
+uploaded partition is too unbalanced for a fair comparison.
+"""
 
 from typing import Final
 
@@ -13,7 +17,11 @@ from bankweb.redistribution.records import MOVE, PLAN, StoredFigures
 from bankweb.redistribution.schemas import Figures, Prediction
 
 UNEVEN_POINTS: Final = 10.0
-"""An uploaded partition does not compare with ours if it is so much less even."""
+"""An uploaded partition gets a warning if its imbalance exceeds ours by more than this many points.
+
+*Ours* is the result of the bank's own partitioner, and the points are percentage points. An unbalanced
+partition reaches a low share across more easily, so comparing the two would mislead.
+"""
 SLOWER: Final = "More transfers will cross clusters than before, which is expected to slow the bank."
 NO_PIN: Final = "The accounts are not pinned: a later plan, even an automatic one, may move them again."
 NO_TRAFFIC: Final = (

@@ -22,13 +22,13 @@ from consensus.redistribution.mover import ABORTED
 POLL_S: Final = 0.2
 RETRY_S: Final = 1.0
 RESUMED_BY: Final = "resizing"
-"""The actor of the steps that a site takes after its start."""
+"""The name that the action log shows in place of a user's when a restarted site resumes a resizing."""
 
 
 class Resizing:
     def __init__(self) -> None:
         self.obstacle = ""
-        """Why the last step has failed; it is tried again."""
+        """Why the last step of the resizing has failed, or "". A failed step is tried again."""
         self._actor = RESUMED_BY
         self._drain: Redistribution | None = None
         self._task: asyncio.Task[None] | None = None
@@ -50,7 +50,10 @@ class Resizing:
             await self.resume()
 
     async def drain(self) -> Redistribution | None:
-        """Wait for the drain that follows :meth:`begin`; None if it cannot start now."""
+        """Wait until the resizing has started to drain the old cluster, and return that redistribution.
+
+        Returns None if the drain cannot start now.
+        """
         while True:
             if self._drain or self.obstacle or self._task is None or self._task.done():
                 return self._drain

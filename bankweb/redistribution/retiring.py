@@ -1,4 +1,7 @@
-"""Retires a drained cluster. The nodes know how far that has come, so the site stores nothing."""
+"""Retires a drained cluster.
+
+The nodes record the progress of a retirement, so the site need not store it.
+"""
 
 from django.conf import settings
 from django.urls import reverse

@@ -58,7 +58,10 @@ class Redistributions:
     def __init__(self) -> None:
         self.planning: Planning | None = None
         self.resting: Planning | None = None
-        """A finished plan that is about to be applied. It keeps its load and its hold on the bank."""
+        """The planning whose finished plan is shown for a moment before it is applied; otherwise None.
+
+        Meanwhile its trial transfers go on, and no other experiment can use the bank.
+        """
         self.execution: Execution | None = None
         self._starting: Redistribution | None = None
         """The redistribution that is about to run, while its new status is being written to the database."""

@@ -127,11 +127,11 @@ class _Planner:
         return place(sample, groups, self._placement.blocks, self._block, self._is_open)
 
     def _with_earlier_groups(self, sample: Sample, groups: Ints) -> Ints:
-        """``groups``, plus the groups of earlier plans for accounts about which ``sample`` says too little.
+        """Complete ``groups`` with earlier plans' groups, for accounts of which ``sample`` says too little.
 
         A group is a set of accounts that trade with each other. The sample may be too small to show one,
-        because the nodes forget their traffic when they restart, and because a few transfers after a load
-        begin a new window.
+        because the nodes forget their traffic when they restart, and because the window begins anew after a
+        load.
         """
         is_told = (groups >= 0) | ((sample.uses() > 0) & coverage_of(sample).is_enough)
         return np.where(is_told | (self._earlier_groups < 0), groups, self._earlier_groups + groups.max() + 1)
@@ -154,10 +154,13 @@ def _after_earlier_fit(
 ) -> float:
     """Correct the share across that a trial predicts (``trial_pct``) for the overfitting of an earlier plan.
 
-    The earlier plan has seen the transfers on which the trial is measured, which makes their share across
-    ``fit_points`` too low. If the accounts trade in groups, these mostly move whole, so the overfitting of
-    the two plans overlaps, and only the larger counts. Otherwise the two add up, but at most to the share
-    that randomly chosen partners would have.
+    The earlier plan was made from the transfers in ``sample``, so their share across is ``fit_points`` lower
+    than that of new transfers would be. This adds those points to the prediction, but not beyond the share
+    across of randomly chosen partners.
+
+    If the accounts trade in groups (``has_groups``), the trial already includes most of that error. The
+    points are then added to the sample's own share under the planned owners ``target``, and the result is the
+    larger of that sum and ``trial_pct``.
     """
     if has_groups:
         return max(trial_pct, sample.cross_shard_pct(target) + fit_points)

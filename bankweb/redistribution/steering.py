@@ -53,7 +53,10 @@ async def move(
 
 
 async def fill(cluster: ClusterId, actor: str, *, dry_run: bool = False) -> Redistribution:
-    """Move whole groups to ``cluster`` until it has its share, and no other account."""
+    """Move whole groups of trading accounts into ``cluster`` until it has its fair share of the accounts.
+
+    No account moves between the other clusters. With ``dry_run``, the plan is only stored.
+    """
     _require_cluster(cluster)
     await _prepare()
     drains().require_open({cluster})
@@ -67,9 +70,10 @@ async def fill(cluster: ClusterId, actor: str, *, dry_run: bool = False) -> Redi
 
 
 async def drain(cluster: ClusterId, actor: str, into: ClusterId | None = None) -> Redistribution:
-    """Close ``cluster``, and move its accounts away, or ``into`` one cluster. A second call moves those left.
+    """Close ``cluster`` to new accounts, and move its own to the other clusters, or all to ``into``.
 
-    A cluster that is down can be closed only if it has no account.
+    If accounts are left behind, a second call moves them. A cluster that is down can be closed only if it has
+    no account.
     """
     _require_cluster(cluster)
     if into is not None and into not in topology().cluster_by_id.keys() - {cluster}:

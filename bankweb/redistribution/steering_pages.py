@@ -41,7 +41,10 @@ if TYPE_CHECKING:
 
 _JSON: Final = "application/json"
 SIZES: Final = (1, 3, 5, 7)
-"""The menu offers these. An even number survives no more failures than the one below it."""
+"""The numbers of nodes to which a user can resize a cluster on the page.
+
+They are odd, because an even number of nodes survives no more failures than one node fewer.
+"""
 
 
 def _form_view(

@@ -33,22 +33,23 @@ if TYPE_CHECKING:
 
 NEVER: Final = datetime.datetime.fromtimestamp(0, datetime.UTC)
 HALF_LIVES_S: Final = (60.0, 600.0, 6_000.0)
-"""A window uses the first half-life that yields enough transactions, so light traffic gets a longer one.
+"""The half-lives with which older transactions may be dropped at random from a plan's window.
 
-If none does, nothing fades.
+The shortest that leaves enough transactions for a good plan is used, so light traffic gets a longer one. If
+none leaves enough, no transaction is dropped.
 """
 GOOD_TRANSFERS_PER_ACCOUNT: Final = 3.25
 """The number of transactions per active account that gives a good plan.
 
-With two, the least that the partitioner accepts, 13 % of the transactions still cross clusters, instead of 7
-%.
+The partitioner accepts as few as two per account. Its plan then leaves a share across of about 13%, against
+7% with this number.
 """
 STRAGGLERS_S: Final = 0.5
-"""The nodes may answer a load's last transfers so long after its end."""
+"""How long after a load has ended its last transfers may still complete, and so count as part of it."""
 FRESH_S: Final = 0.5
 """By default, collected traffic is reused for this long."""
 ASK_DEADLINE_S: Final = 2.0
-"""A question is given up once its node has been silent for this long."""
+"""The site stops waiting for a node's answer if the node has not even sent a report for this long."""
 ASK_DEADLINE_MAX_S: Final = 30.0
 HOT_ACCOUNTS_MAX: Final = 20
 HISTORY_BUCKETS: Final = 30
@@ -58,11 +59,17 @@ HISTORY_BINS: Final = 90
 RECENT_S: Final = 10.0
 """The period of the access counts per account (:meth:`Gatherer.recent_access_counts`)."""
 FEW_MAX: Final = plans.INTERPRETED_TRANSACTIONS_MAX
-"""Up to this many transfers count as *few*. A plan for them brings exactly their accounts together."""
+"""The most transfers that count as *few*, such as a person sends by hand, rather than as a load.
+
+For so few, a plan comes from an exact search for the moves that put each transfer within one cluster.
+"""
 PARTNERS_SPAN_S: Final = 600.0
 """The period over which an account's trading partners are counted (:meth:`Gatherer.recent_transactions`)."""
 _CLOCK_OFFSET_MS: Final = time.time() * 1_000 - read_us() / 1_000
-"""Keeps :func:`now_ms` far from 0, which stands for never."""
+"""What :func:`now_ms` adds to the monotonic clock, so that its times are close to Unix times.
+
+Code here uses the time 0 for "never", which must lie far in the past even just after the machine has booted.
+"""
 
 
 class Gatherer(Listener):
@@ -77,11 +84,15 @@ class Gatherer(Listener):
         self.silent: list[NodeId] = []
         """Nodes that did not answer the last request for their traffic."""
         self.answered_ms = 0.0
-        """When a node last answered such a request."""
+        """When any node last answered a request for its recent traffic, on the clock of :func:`now_ms`."""
         self._gathered_at = -1e9  # never
         self._incarnation = -1
         self._map_versions: list[Any] | None = None
-        """Each node's incarnation and shard map epoch at the last read; None if a node did not answer it."""
+        """Each node's incarnation and count of moves when the shard map was last read.
+
+        The map is read again when these change. None, after a read that a node did not answer, also forces
+        that.
+        """
         self._is_from_all = False
         self._lock = asyncio.Lock()
 
@@ -111,7 +122,10 @@ class Gatherer(Listener):
             self._gathered_at = time.monotonic()
 
     async def gather_for(self, account: AccountId, *, fresh_s: float = FRESH_S) -> None:
-        """Like :meth:`gather`, and then the placement has ``account``. Raises a Problem (404) otherwise."""
+        """Collect the traffic like :meth:`gather`, and make sure that the placement includes ``account``.
+
+        Raises a Problem (404) if the bank has no such account.
+        """
         await self.gather(fresh_s=fresh_s if account <= self.placement.accounts else 0.0)
         if not 1 <= account <= self.placement.accounts:
             raise Problem("not_found", f"the bank has accounts 1 to {self.placement.accounts}, not {account}")
@@ -224,11 +238,14 @@ class Gatherer(Listener):
         return await asyncio.to_thread(self._window, seed, is_for_plan=True)
 
     async def counted_window(self) -> Sample:
-        """The window for statistics. Unlike :meth:`window`, it is unsorted and has the ambient transfers."""
+        """The window of recent transactions, for statistics rather than for a plan.
+
+        Unlike :meth:`window`, it includes the ambient transfers, and is not sorted.
+        """
         return await asyncio.to_thread(self._window, 0, is_for_plan=False)
 
     async def whole_window(self) -> Sample:
-        """All transactions of the window. :meth:`window` drops older ones at random as time passes."""
+        """All transactions of the window, including the older ones that :meth:`window` drops at random."""
         return await asyncio.to_thread(self._sample, 0.0)
 
     async def shown_and_held_back(self) -> tuple[Sample, Sample]:
@@ -354,9 +371,10 @@ class Loads(Listener):
     def __init__(self) -> None:
         self.began_ms = 0.0
         self.reset_ms = 0.0
-        """When a node first reported the present incarnation; 0 if that was before the site started.
+        """When the site first heard of the last reset or restore; 0 if that was before the site started.
 
-        A reset makes the nodes forget their traffic, so a site that starts later gets none of it.
+        Traffic from before this time is ignored. The value 0 does no harm, because the nodes forget their
+        traffic in a reset, and so cannot report it to a site that starts later.
         """
         self.reset_at = NEVER
         """The wall-clock time of the last reset.
@@ -370,7 +388,7 @@ class Loads(Listener):
         """
         self.ended_ms = 0.0
         self.is_own = False
-        """Whether the newest load is that of a redistribution."""
+        """Whether the newest load consists of trial transfers, which the site sends for a redistribution."""
         self._script_ended_ms = 0.0
         self._incarnation = 0
 
@@ -388,7 +406,10 @@ class Loads(Listener):
 
     @property
     def users_window_ms(self) -> float:
-        """The start of the window, or the end of the last scenario or test set if that is later."""
+        """The time from which the window's traffic counts as the users' own, and not as scripted.
+
+        That is the start of the window, or the end of the last scenario or test set if that is later.
+        """
         return max(self.window_from_ms, self._script_ended_ms)
 
     def begin_own(self) -> None:

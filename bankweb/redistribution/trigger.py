@@ -29,9 +29,9 @@ from bankweb.runs.jobs import Jobs
 _log = logging.getLogger(__name__)
 
 REST_MAX: Final = 8
-"""After a refused plan, the trigger skips some windows.
+"""The most periods that the trigger skips after a plan was refused as not worth its moves.
 
-Their number doubles with each refusal, up to this.
+After the first refusal it skips none, after the second one, and then twice as many each time.
 """
 JUMP_POINTS: Final = 10.0
 IDLE_S: Final = 5.0

@@ -1,1 +1,4 @@
-"""The site's own background transfers, and the accounts that a redistribution based on them leaves alone."""
+"""Sends the ambient traffic, and remembers which accounts people have used recently.
+
+A redistribution that is planned from trial transfers does not move those accounts.
+"""

@@ -52,7 +52,10 @@ OTHER_TRAFFIC_MAX_TPS: Final = 100.0
 """Ambient traffic pauses while other traffic exceeds this rate."""
 RATE_WINDOW_S: Final = 3.0
 AFTER_VISIT_S: Final = 60.0
-"""Traffic that nobody has asked for goes on this long after the start, and after the last visit."""
+"""The ambient traffic pauses this long after the site's start or the last visit, whichever is later.
+
+It does not pause in this way if somebody has explicitly turned it on.
+"""
 NOBODY_LOOKS: Final = "nobody is looking"
 _PACER: Final = "pacer"
 SWITCH_NAME: Final = "ambient"
@@ -159,7 +162,10 @@ class Ambient(Listener):
             self._set_switch(on)
 
     async def _apply_if_stored(self, on: bool) -> None:
-        """After a write that may have failed, wait for the database, and apply ``on`` if it was stored."""
+        """Wait until the database answers, and set the traffic's switch to ``on`` if that value is stored.
+
+        This is for an attempt to store ``on`` that the database did not confirm, but may have carried out.
+        """
         while True:
             try:
                 stored_value = await read_switch(SWITCH_NAME)

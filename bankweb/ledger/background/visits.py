@@ -8,11 +8,17 @@ from bankweb.ledger.background.ambient import ambient
 from bankweb.sockets import Application
 
 _NO_VISIT: Final = re.compile(r"/(?:api/health/\w+|api/metrics|ws/worker)/?$")
-"""Probes, collectors of metrics and the nodes come whether or not anybody looks."""
+"""Matches the paths whose requests do not count as a person's visit to the site.
+
+Health probes, collectors of metrics and the nodes request them whether or not anybody is watching.
+"""
 
 
 class Visits:
-    """ASGI middleware. A visit lasts as long as its request or its websocket."""
+    """ASGI middleware that tells the ambient traffic when somebody is using the site.
+
+    Each request or websocket counts as a visit for as long as it is open.
+    """
 
     def __init__(self, application: Application) -> None:
         self._application = application

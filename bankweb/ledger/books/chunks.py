@@ -124,13 +124,19 @@ class References(_Chunk, tag="references"):
 
 
 class Listed(_Chunk, tag="listed"):
-    """Rows of the site's list of transactions. A form that is sent again finds its payment there."""
+    """A backup's chunk of rows from the site's list of transactions.
+
+    They are backed up so that a transfer form that is submitted again can show its earlier payment.
+    """
 
     rows: list[Transaction]
 
 
 class SpentKeys(_Chunk, tag="spent keys"):
-    """Hashes as :mod:`bankweb.ledger.storage.spent_keys` stores them, and the id of the last one's row."""
+    """A backup's chunk of hashes of spent keys (:mod:`bankweb.ledger.storage.spent_keys`).
+
+    ``last_number`` is the database id of the row that held the last of these hashes.
+    """
 
     rows: list[bytes]
     last_number: int
@@ -144,7 +150,11 @@ class End(_Chunk, tag="end"):
     """
 
     sessions: list[tuple[str, int, int, int]]
-    """Id, last number, and the first and last lost number (:mod:`bankweb.ledger.storage.stored_sessions`)."""
+    """For each session: its id, its highest stored transaction number, and a range of lost numbers.
+
+    The range is given by the first and the last number whose loss from the database an admin has accepted
+    (:mod:`bankweb.ledger.storage.stored_sessions`).
+    """
 
 
 type Chunk = Keys | Bulks | References | Listed | SpentKeys | End

@@ -34,7 +34,10 @@ Chunks are small because payments wait while a restore merges one.
 """
 
 type _Read = tuple[chunks.Chunk, Any]
-"""A chunk, and the id of its last row. That is None if the table has no further rows."""
+"""A chunk that was read from a table, and the id of its last row, after which the next chunk begins.
+
+The id is None if the table has no further rows.
+"""
 
 
 def chunk_at(cursor: str) -> tuple[chunks.Chunk, str]:
@@ -141,4 +144,8 @@ def _spent_keys(after: str) -> _Read:
 
 
 _READERS: Final[tuple[Callable[[str], _Read], ...]] = (_keys, _bulks, _references, _listed, _spent_keys)
-"""The spent keys come last, because a key that expires during the backup moves there."""
+"""The functions that read each table for a backup, in the order in which they are called.
+
+A key that expires during the backup moves to the table of spent keys. That table is read last, so that the
+backup cannot miss such a key.
+"""

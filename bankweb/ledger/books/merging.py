@@ -58,7 +58,11 @@ class Merge(NamedTuple):
     origins: undone.Origins
 
     def awards(self, backed_up: chunks.Key | chunks.BulkRow, present: Claim | Bulk) -> bool:
-        """Whether the backup's payment takes over a key that the site has for the payment ``present``."""
+        """Whether the backup's payment gets an Idempotency-Key that the site has used for another payment.
+
+        It does if the bank was restored from the incarnation in which ``backed_up`` was sent, and the site's
+        payment (``present``) is not from the present incarnation.
+        """
         return self.inherits(backed_up) and undone.is_past(present.incarnation, present.bank)
 
     def inherits(self, row: chunks.Key | chunks.BulkRow | Claim) -> bool:
@@ -279,9 +283,10 @@ def _bulk(merge: Merge, here: Owners, bulk: chunks.Bulk) -> bool:
 
 
 def _is_behind(present: Bulk, bulk: chunks.Bulk) -> bool:
-    """Whether the site's row of a bulk request (``present``) has got less far than the backup's.
+    """Whether the site's row of a bulk request (``present``) shows less progress than the backup's.
 
-    The time alone cannot tell, because a site that starts with an older copy of its database updates the row.
+    The transactions that each has sent decide, and the time of the last update only breaks a tie. A site that
+    starts with an old copy of its database updates the row, so an outdated row can have the later time.
     """
     sent = set(BulkPart.objects.filter(bulk=present.pk).values_list("tx", flat=True))
     if sent != set(bulk.parts):

@@ -30,7 +30,10 @@ _SKIP_IDS_UP_TO: Final = """
 
 
 class Owners(NamedTuple):
-    """Translates the owners and the hashes of a backup into those of this database."""
+    """Translates a backup's user ids, and its hashes of spent keys, into those of this database.
+
+    The *owner* of an Idempotency-Key is the user who sent it, whose id can differ between databases.
+    """
 
     database: str
     """The id of the backup's database."""
@@ -38,9 +41,9 @@ class Owners(NamedTuple):
     """Whether the backup was made from this database, or from a copy of it."""
     by_former: dict[str, str]
     prefixes: dict[bytes, bytes]
-    """The stored hash of a spent key has a prefix for its owner.
+    """Maps the prefix that a spent key's hash has in the backup to the prefix that it gets here.
 
-    This maps each prefix that changes to the new one.
+    The prefix names the database in which the hash was made. It is empty in that database itself.
     """
     added: list[str]
     """The names of the users whom the site lacked."""
@@ -68,7 +71,7 @@ def _pk(owner: str) -> int:
 
 
 def _has_same_age(user: Any, person: chunks.Person) -> bool:
-    """Whether ``user`` and ``person`` joined in the same second.
+    """Whether this site's ``user`` and the backup's ``person`` were created in the same second.
 
     Fractions of the second are ignored, because Django's admin, which can rename a user, drops them.
     """
@@ -131,7 +134,7 @@ def _name_here(database: str, own: str, by_former: dict[str, str]) -> str:
 
 
 class _Users:
-    """The users of this database, whose id is ``own``."""
+    """Finds the users of a backup among those of this database. ``own`` is this database's id."""
 
     def __init__(self, own: str) -> None:
         self._own = own
@@ -152,9 +155,9 @@ class _Users:
                 self._moved.setdefault(former, []).append(_pk(owner))
 
     def find(self, persons: Iterable[chunks.Person]) -> list[int | None]:
-        """The user id in this database for each of ``persons``.
+        """The user id that each of a backup's ``persons`` has, or must get, in this database.
 
-        It may be an id that no user has yet. It is None if the person can be added under any new id.
+        An id need not belong to an existing user. None means that the person can be added under any new id.
         """
         known = [(person, self._known_pk(person)) for person in persons]
         taken, found = {pk for _, pk in known}, []

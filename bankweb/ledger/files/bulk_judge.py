@@ -38,12 +38,15 @@ from consensus.files.marks import MAY_BE_PAID
 COMPARED_MAX: Final = 500_000
 """A file is compared with the newest other requests, up to this many transfers."""
 REQUEST_WEIGHT: Final = 10
-"""A smaller request counts as this many transfers, since it takes about as long to read."""
+"""Each bulk request counts as at least this many transfers towards :data:`COMPARED_MAX`.
+
+Reading a request from the database takes time even if it has only one transfer.
+"""
 READ_AT_ONCE: Final = 500
 
 
 class Sent(NamedTuple):
-    """A request, and its statuses as the bank holds them now."""
+    """A bulk request (``row``), and the status that each of its transfers has in the bank now."""
 
     row: Bulk
     statuses: list[str]
@@ -61,9 +64,10 @@ class Record(NamedTuple):
 
 
 class Repeat(NamedTuple):
-    """How many transfers of a file an earlier file or request has paid, may have paid, and has yet to send.
+    """Counts the transfers of a file that repeat those of one earlier file or bulk request.
 
-    ``row`` is the newest bulk request that sent the earlier file, or None if all of them have expired.
+    The earlier one has paid some of them (``paid``), may have paid some (``unknown``), and has yet to send
+    others (``waiting``). ``row`` is the newest bulk request that sent it, or None if all those have expired.
     """
 
     row: Bulk | None

@@ -21,9 +21,10 @@ from consensus.files import paid_sheet
 
 
 class _Stored(msgspec.Struct):
-    """Which part of a file a bulk request pays. These fields are stored with the request's copy of its rows.
+    """What is stored about a bulk request that pays one part of a file for the shell's ``load``.
 
-    ``sent_under`` is the Idempotency-Key that the caller itself sent.
+    ``part`` says which rows of the file the request pays. ``sent_under`` is the Idempotency-Key that the
+    caller sent; the request itself is stored under a key made from the file's digest and the part's number.
     """
 
     part: schemas.FilePart

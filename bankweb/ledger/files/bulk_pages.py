@@ -38,7 +38,10 @@ PREVIEW_ROWS: Final = 5
 REPEATS_SHOWN: Final = 5
 CELLS_MAX: Final = 120
 CELL_WORDS: Final = {"bad": "unpaid", "warn": "to check", "open": "to go", "good": "paid"}
-"""From the worst kind of status to the best."""
+"""The word for each kind of transfer status, in the picture of a file's progress.
+
+The kinds are ordered from worst to best, because a cell that covers several transfers shows the worst.
+"""
 OUTDATED: Final = (
     "Nothing was paid: the bank may have been reset or restored since the preview. Check it again."
 )

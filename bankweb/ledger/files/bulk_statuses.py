@@ -106,9 +106,10 @@ async def _statuses(row: Bulk) -> tuple[int, list[str]]:
 
 
 def may_rest_have_run(row: Bulk) -> bool:
-    """Whether the transfers that ``row`` lists as not run may have run, because its progress is outdated.
+    """Whether transfers that the bulk request ``row`` lists as not run may have run after all.
 
-    Only ``row.reason`` records this doubt, so callers must not overwrite that reason with another.
+    That is possible if its stored progress is out of date. Only ``row.reason`` records this doubt, so callers
+    must not overwrite that reason with another.
     """
     return row.reason in (RESUMED, FORGOTTEN, SESSION_EXPIRED)
 

@@ -38,7 +38,10 @@ REST_WAIT_S: Final = 20.0
 _EPOCH: Final = datetime.datetime.fromtimestamp(0, datetime.UTC)
 _MICROSECOND: Final = datetime.timedelta(microseconds=1)
 _CURSOR_MAX: Final = 2**57
-"""Later than any request, and earlier than the last date that Python has."""
+"""The upper limit of a page's cursor, which is a time in microseconds since 1970.
+
+It is later than any bulk request, but still fits into a ``datetime``.
+"""
 _REQUIRED_KEY: Final = OpenApiParameter(
     KEY.name,
     KEY.type,
@@ -91,7 +94,9 @@ class BulkTransfers(BankView):
         statuses=(200, 202),
     )
     async def post(self, request: HttpRequest) -> Answer[schemas.BulkResult]:
-        """Each transfer commits or aborts by itself, exactly once. Much faster than a batch.
+        """Runs many transfers as one bulk request.
+
+        Each transfer commits or aborts by itself, exactly once. Much faster than a batch.
 
         The body is JSON with three columns, or a table with the columns `sender` (or `from`), `receiver` (or
         `to`) and `amount`. If a value is malformed, nothing is sent. The transfers do not run in the order
@@ -148,7 +153,9 @@ class BulkTransfers(BankView):
 class BulkDetail(BankView):
     @documented("The statuses of a bulk request", errors=(404, 503))
     async def get(self, request: HttpRequest, bulk_id: str) -> schemas.BulkResult:
-        """A status is what the bank holds now, or `unknown` until the bank can be asked.
+        """Returns the present status of each transfer of a bulk request.
+
+        A status is `unknown` until the bank can be asked.
 
         While the request is `running`, `not_run` means not yet, and `unknown` means in flight.
         """
@@ -156,7 +163,7 @@ class BulkDetail(BankView):
 
     @documented("Drop the rest of a bulk request", errors=(404, 409, 503))
     async def delete(self, request: HttpRequest, bulk_id: str) -> schemas.BulkResult:
-        """The transfers that have not run yet will never run. Those that have committed stay committed.
+        """Ends a bulk request, so that its remaining transfers never run. Committed ones stay committed.
 
         The request no longer appears in the list of unfinished requests.
         """

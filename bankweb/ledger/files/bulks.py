@@ -57,10 +57,16 @@ from consensus.protocol.types import TxId, parse_tx_id
 UPLOAD_DAYS: Final = 90
 """How long an upload is stored, so that the same file is recognized."""
 EXPIRED_PER_REQUEST: Final = 4
-"""How many expired requests a new one deletes. Each may have megabytes, and payments wait meanwhile."""
+"""Storing a new bulk request also deletes up to this many expired ones.
+
+The number is small because a request can take megabytes, and payments wait while it is deleted.
+"""
 _IDS_AT_ONCE: Final = 500
 _FORGOTTEN: Final = "\x7f"
-"""Followed by a row's id, this replaces a forgotten key. No request can send such a key."""
+"""The prefix of the placeholder for a bulk request's Idempotency-Key that a reset has forgotten.
+
+The row's id follows the prefix. No valid key has this character, so a placeholder never matches a real key.
+"""
 
 _runners = Jobs("bulk request")
 _settlers = Jobs("settling the bulk request")
@@ -113,7 +119,10 @@ def _request_of(
 
 
 async def draft(actor: str, owner: str, key: str, transfers: Transfers, name: str, file: bytes) -> Bulk:
-    """Store a request that :func:`send_rest` will start. If the key is in use, returns that request."""
+    """Store an uploaded file as a bulk request that pays nothing until :func:`send_rest` starts it.
+
+    If ``owner`` already has a request under the Idempotency-Key ``key``, this returns that request.
+    """
     request = _request_of(actor, owner, key, transfers, name, file)
     request.row.is_draft, request.row.ended = True, now()
     return await _claimed(request, "", actor)
@@ -350,11 +359,10 @@ def _settle_later(row: Bulk) -> None:
 
 
 def _is_worth_asking(row: Bulk) -> bool:
-    """Whether ``row`` has transfers with unknown outcomes that the bank may still be able to tell.
+    """Whether the bulk request ``row`` has unknown outcomes that the bank may still be able to tell.
 
-    The reason ``SESSION_EXPIRED`` usually means that the bank has forgotten them. The exception is a request
-    that got this reason from a fence: it keeps the reason even if it is continued, and may then have other
-    transactions in flight.
+    If the request stopped with the reason ``SESSION_EXPIRED``, the bank has usually forgotten them. A fence
+    gives the same reason, but concerns only one transaction, so the bank may still know the others.
     """
     is_lost = row.reason == SESSION_EXPIRED and row.detail != FENCED
     return not is_lost and IN_DOUBT in saved_codes(row) and not is_outlived(row)
@@ -438,7 +446,7 @@ async def newest(which: Q, limit: int | None = None) -> list[Bulk]:
 
 
 async def with_progress(rows: Iterable[Bulk]) -> list[Bulk]:
-    """The same requests as they are now, without those that have expired meanwhile."""
+    """Read the bulk requests ``rows`` again, with their progress. Expired ones are left out."""
     ids = [row.id for row in rows]
     found = await store.read(Bulk.objects.in_bulk, ids)
     return [found[each] for each in ids if each in found]

@@ -1,4 +1,4 @@
-"""What a list of bulk requests says of one that was paid before a reset or a restore."""
+"""Labels a listed bulk request with how many of its payments a reset or a restore has undone."""
 
 import asyncio
 import logging

@@ -16,10 +16,10 @@ from bankweb.store import read
 from consensus.protocol.types import AccountId
 
 HELD: Final = 0
-"""Transactions are grouped so that each group has one sequence of versions.
+"""The key of the group of an account's transactions that no reset or restore has undone.
 
-This is the key of those that are still in the bank. Those that a reset or restore has undone are grouped by
-their incarnation.
+Missing versions are sought within each group. An undone transaction belongs to the group of its incarnation,
+because the bank has since given its version to other transactions.
 """
 NOT_STORED: Final = (
     "the site stores only transactions that were sent to it singly, not those of batches, bulks, "

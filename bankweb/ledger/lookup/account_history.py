@@ -84,9 +84,10 @@ async def rows_of(page: Statement) -> list[Row]:
 
 
 def _can_play(line: Line, stored: set[str]) -> bool:
-    """Whether the stage can play the transfer of ``line``.
+    """Whether the stage can replay the transfer of a statement's ``line``, for which it needs its events.
 
-    ``stored`` has the ids whose steps are stored. The site's present recording has the steps of newer lines.
+    ``stored`` has the ids of the transactions whose events are in the database. The events of a transfer that
+    is newer than the start of the site's present recording are in that recording.
     """
     if not line.id.startswith(KEPT_PREFIX.hex()):  # the nodes have not reported its steps
         return False
@@ -97,7 +98,11 @@ def _can_play(line: Line, stored: set[str]) -> bool:
 # --- the chart, which a template draws without JavaScript -----------------------------------------
 
 GAP_SHARE: Final = 1 / 5
-"""Among many rows, the gaps together get this share of the rows' width, so that they can be seen."""
+"""In the chart of a balance, the gaps in the history together get at least this share of the width.
+
+The share is of the width of all rows of the statement. Without it, a gap among many rows would be too narrow
+to see.
+"""
 
 
 class Step(NamedTuple):

@@ -63,7 +63,10 @@ class ByKey(BankView):
 
 
 async def look_up(owner: str, tx_id: str) -> schemas.KeptTransaction | None:
-    """The transaction that the client library has sent with ``tx_id`` as its key."""
+    """Find the transaction that ``owner`` has sent with the text ``tx_id`` as its Idempotency-Key.
+
+    The client library uses keys that have the form of a transaction id. Returns None if there is no such key.
+    """
     try:
         key = str(parse_tx_id(tx_id))
     except ValueError:

@@ -17,7 +17,10 @@ from consensus.core.bank.origin import Origin
 from consensus.protocol.types import AccountId, ClusterId
 
 BLOCK_ACCOUNTS: Final = 1_024
-"""The changes of this many neighbouring accounts share a row: one row for each change would slow bulks."""
+"""The changes that a bulk request made to this many consecutive accounts share one database row.
+
+Writing a row for each change would slow bulk requests down.
+"""
 ROWS_READ_MAX: Final = 200
 
 
@@ -27,7 +30,7 @@ class Source(NamedTuple):
 
 
 type Known = dict[tuple[int | None, int], tuple[Source, int]]
-"""The source and the balance of a change, by incarnation and version."""
+"""Maps (incarnation, version) of an account to the bulk request that made it, and the new balance."""
 
 
 def rows_of(bulk_id: str, runs: Iterable[Run]) -> list[BulkChanges]:
@@ -59,10 +62,10 @@ async def known_changes(account: AccountId) -> Known:
 
 
 async def _inherited(past: list[_Change]) -> Known:
-    """Those changes from earlier incarnations (``past``) that a restore has carried over.
+    """Select the changes to an account from earlier incarnations (``past``) that a restore has kept.
 
-    Each is listed under its version once for every incarnation that has it. A change is included only if the
-    restores have kept its whole bulk request.
+    A change counts only if its whole bulk request was kept. The result has it under the incarnation in which
+    it was made, and under each later one that leads to the present state.
     """
     if not past:
         return {}

@@ -30,7 +30,7 @@ BYTES_MAX: Final = 64 << 20
 EVENTS_MAX: Final = 50_000
 LEAD_US: Final = 200_000
 AFTERMATH_US: Final = 1_000_000
-"""How long after its last step the followers may still learn of a transfer's slots."""
+"""A transfer's clip goes on this long after its last step, to show the followers learning of it."""
 WAITS_MAX: Final = 12
 SUFFIX: Final = ".json.gz"
 

@@ -50,7 +50,10 @@ CSV_COLUMNS: Final = (
 )  # fmt: skip
 _DAY_IN_A_ZONE: Final = re.compile(r"(?P<day>\d{4}-?(\d\d-?\d\d|W\d\d-?\d))(?P<zone>Z|[+-]\d\d(:?\d\d){0,2})")
 _SPACE_FOR_PLUS: Final = re.compile(r"(?<=\d)([Tt ][\d:.,]+) +(?=\d\d(:?\d\d)?$)")
-"""In a URL, a `+` that is not escaped becomes a space."""
+"""Matches a time whose zone offset begins with a space where a ``+`` was meant.
+
+That happens because a ``+`` that is not escaped in a URL is decoded as a space.
+"""
 _PLAIN_TEXT: Final = re.compile(r"\w[\w ./#:-]*")
 _MARKED: Final = tuple(
     (kept + mark).hex() for kept in (b"", KEPT_PREFIX) for mark in (KEYED_MARK, NOTED_MARK)
@@ -88,7 +91,9 @@ class AccountStatementCsv(BankView):
         errors=(404, 503),
     )
     async def get(self, request: HttpRequest, account: int) -> StreamingHttpResponse:
-        """Newest first. A row's `kind` is `transfer`, `gap` or `brought_forward`, and the last is `opening`.
+        """Returns an account's statement as CSV, newest first.
+
+        A row's `kind` is `transfer`, `gap` or `brought_forward`, and the last is `opening`.
 
         If the bank fails halfway, the last row is an `error` instead, and the download is cut off.
 

@@ -1,6 +1,7 @@
 """Tells whether a transaction that the site once answered is still in the bank after a reset or a restore.
 
-The site's database can also outlive its bank. Every bank counts its incarnations from 1, so a row names both.
+The site's database can also outlive its bank. Every bank counts its incarnations from 1, so a stored
+transaction records the bank's identity as well as the incarnation.
 """
 
 import asyncio
@@ -30,7 +31,10 @@ from consensus.protocol.types import ClusterId, parse_tx_id
 UNDONE: Final = "undone"
 _NEVER_RAN: Final = status_name(Status.COORDINATOR_TIMEOUT)
 ASK_S: Final = 1.0
-"""How long a list waits for the outcome of a transaction that a restore has reopened."""
+"""How long a list of transactions waits for the bank to tell the outcome of one after a restore.
+
+The bank is asked because a transaction that was undecided in the backup may have been decided anew.
+"""
 
 type Origins = dict[ClusterId, Origin]
 
@@ -103,7 +107,10 @@ async def lineage() -> list[int]:
 
 
 def is_past(ran_in: int | None, bank: str | None = "") -> bool:
-    """Whether ``bank`` was reset, restored or replaced after the incarnation ``ran_in``, if that is known."""
+    """Whether the incarnation ``ran_in`` of the bank with the identity ``bank`` is known to be over.
+
+    It is over if the bank has since been reset or restored, or if the site now has another bank.
+    """
     return 0 < (ran_in or 0) < incarnation() or is_other_bank(bank)
 
 

@@ -54,7 +54,10 @@ class Watch:
 
     def __init__(self) -> None:
         self.lost: Numbers = {}
-        """The sessions that have got further than the database knows."""
+        """The sessions in which the bank knows a higher transaction number than the site's database does.
+
+        Each maps to the bank's number. The database has lost the keys of the transactions in between.
+        """
         self.confirmed: tuple[str, int] | None = None
         """The latest transaction id, as (session, number), that this process has seen the database store.
 
@@ -62,7 +65,10 @@ class Watch:
         """
         self._bank, self._incarnation = "", 0
         self._listed: dict[ClusterId, KeyedSessions] = {}
-        """What each cluster has answered, once that has been compared with the database."""
+        """Each cluster's list of the sessions in which sites have paid under Idempotency-Keys.
+
+        A list is entered here only after it has been compared with the database.
+        """
         self._has_looked_in: int | None = None
         self._asking: dict[ClusterId, asyncio.Task[DatabaseError | None]] = {}
         self._comparing = asyncio.Lock()
@@ -89,9 +95,9 @@ class Watch:
         self._has_looked_in = began_in
 
     async def refusal(self) -> Problem | None:
-        """The Problem with which to refuse a new key, judging by all clusters; None if it may pay.
+        """The Problem with which to refuse a new Idempotency-Key if keys may be lost; None if it may pay.
 
-        This is for a request whose payers are not known yet, or may be in any cluster.
+        This checks for lost keys in all clusters, so it suits a request whose payers are not known yet.
         """
         try:
             with _database_errors_as_problems():
@@ -149,9 +155,10 @@ class Watch:
         return [each for each in clusters if each not in listed or name not in listed[each].numbers]
 
     def _may_have_left(self, owners: Iterable[ClusterId]) -> bool:
-        """Whether a payer may have moved away from the clusters ``owners``.
+        """Whether any of the clusters ``owners`` has reported that accounts have moved.
 
-        The client learns of a move only when it next uses the account.
+        A payer may then be in another cluster than the bank client believes, because the client learns of a
+        move only when it next uses the account.
         """
         return any(self._listed[owner].has_moved for owner in owners)
 
@@ -196,7 +203,11 @@ class Watch:
         return None
 
     async def compare(self) -> None:
-        """Read the database again, without asking the bank."""
+        """Check the database for lost keys again, without asking the clusters.
+
+        This looks for the transaction ids that were found to be lost, which a restore may have brought back,
+        and for the latest id that this process has seen stored.
+        """
         async with self._comparing:
             await self._compare([*self.lost.items()])
 

@@ -32,7 +32,10 @@ FIRST_WAIT_S: Final = 1.0
 """The wait before the first request. It doubles after each request, up to ``WAIT_MAX_S``."""
 WAIT_MAX_S: Final = 30.0
 DEADLINE_S: Final = 2.0
-"""The deadline of one request. Requests are sent in rounds, and each round waits for its slowest one."""
+"""The time limit for asking the bank for one unknown outcome.
+
+It is short because the outcomes are requested in rounds, and each round waits for its slowest request.
+"""
 
 _jobs = Jobs("resolver")
 

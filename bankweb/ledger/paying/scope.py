@@ -57,7 +57,10 @@ def _scope(database: str, owner: str) -> str:
 
 
 def _former_scopes(owner: str) -> list[str]:
-    """The scopes that ``owner`` had in the databases whose keys a restore has brought."""
+    """The scopes that the user ``owner`` had in other databases, from which backups were restored here.
+
+    A scope is a hash that stands for one user in one database. The client library begins its keys with it.
+    """
     rows = FormerOwner.objects.filter(owner=owner if owner.startswith(USER_MARK) else "")
     return [_scope(row.database.partition("/")[0], row.former or owner) for row in rows]
 

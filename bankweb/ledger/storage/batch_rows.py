@@ -27,7 +27,8 @@ UNPACKED_MAX: Final = 4
 def complete_items(body_by_tx: dict[str, bytes]) -> None:
     """Replace the ``unknown`` outcomes in stored batches with the results in ``body_by_tx``.
 
-    Such an item also has a row of its own, but that row may be deleted before the batch is.
+    A batch item whose outcome was unknown also has a row of its own. Updating only that row is not enough,
+    because it may be deleted before the batch is.
     """
     body_by_id = {parse_tx_id(tx): body for tx, body in body_by_tx.items()}
     for session in sorted({tx_id.session for tx_id in body_by_id}):

@@ -26,8 +26,8 @@ _rows_since_prune = 0
 def prune_if_due(written_row_count: int, written_batch_count: int = 0) -> None:
     """Count the written rows. After ``PRUNE_EVERY`` of them or any batch, delete expired and surplus rows.
 
-    Payments wait while this runs, and the keys of a whole day may expire during a pause. So it deletes only a
-    portion, which is larger than what was written, so that a backlog shrinks.
+    Payments wait while this runs, and after an idle day all keys have expired at once. So one call deletes
+    only a limited number of rows. That number exceeds the number written, so a backlog still shrinks.
     """
     global _rows_since_prune  # noqa: PLW0603  (only the writer thread runs this)
     _rows_since_prune += written_row_count + (PRUNE_EVERY if written_batch_count else 0)

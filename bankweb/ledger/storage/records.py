@@ -116,9 +116,10 @@ class Record(msgspec.Struct, frozen=True, dict=True, tag="Ended"):
         return self.source == "batch"
 
     def sent_in(self, incarnation: int, bank: str, claim: StoredClaim | None = None) -> Record:
-        """A copy that records where the transaction was sent, and under which claim.
+        """A copy that records the incarnation and the bank in which the transaction was sent, and its claim.
 
-        An item of a batch gets no claim, because that is stored with the whole batch.
+        ``claim`` is the stored Idempotency-Key of its request. An item of a batch gets none, because the
+        claim is stored with the whole batch.
         """
         return replace(self, incarnation=incarnation, bank=bank, claim=None if self.is_item else claim)
 

@@ -52,7 +52,11 @@ _COLUMN_BY_TX: Final = {
         FROM json_array_elements_text(%s::json) JOIN {table} ON tx = value
     """,
 }
-"""Ids go in and values come out as one JSON text. For a long statement, rows take twice as long."""
+"""For each kind of database, the SQL that looks up one column for many transaction ids.
+
+The ids are passed as one JSON list, and the values come back as one JSON object. For the lines of a long
+statement, fetching a row for each id takes twice as long.
+"""
 
 
 class Announcement(NamedTuple):
@@ -93,9 +97,10 @@ def insert(announced: Sequence[tuple[Announcement, int, str]]) -> None:
 
 
 def conclude(answers: Sequence[tuple[str, bytes, int | None, str, str]]) -> None:
-    """Store the answers to announced transactions. Only the outcome ``unknown`` is ever replaced.
+    """Fill in the answers to transactions whose references were stored before they were sent.
 
-    Each answer is an outcome, a body, an incarnation, a bank and a transaction id.
+    Each answer is (outcome, body, incarnation, bank, transaction id). Only the outcome ``unknown`` is ever
+    replaced.
     """
     if answers:
         with connection.cursor() as cursor:
@@ -165,7 +170,10 @@ def bulk_of(tx: str) -> str | None:
 
 
 def of_lines(txs: Sequence[str]) -> tuple[dict[str, str], dict[str, str]]:
-    """The references and the bulk requests of a statement's lines, each by transaction id."""
+    """Look up the transactions ``txs`` of a statement, and return two dictionaries by transaction id.
+
+    The first has their references. The second has the ids of the bulk requests that sent them.
+    """
     by_tx = _column_by_tx("ledger_referenced", "reference", txs)
     others = [tx for tx in txs if tx not in by_tx] if by_tx else txs
     return by_tx, _column_by_tx("ledger_bulkpart", "bulk_id", others) if others else {}

@@ -64,7 +64,8 @@ def add_hashes(hashes: Sequence[bytes]) -> None:
 def among(keys: Iterable[OwnedKey]) -> set[OwnedKey]:
     """Those of ``keys`` that are spent.
 
-    Call this after looking for a key's row, since another site may be replacing that row by its hash.
+    Look for a key's own row first, and call this afterwards. Another site may replace that row by a hash at
+    any moment, so in the opposite order both lookups could miss the key.
     """
     with connection.cursor() as cursor:
         return among_with(cursor, keys)

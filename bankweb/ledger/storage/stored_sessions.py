@@ -17,7 +17,7 @@ from bankweb.ledger.models import StoredSession
 from bankweb.ledger.storage.references import IDS_PER_QUERY_MAX
 
 type Numbers = Mapping[str, int]
-"""The highest number of each session, by its id in hex."""
+"""The highest transaction number of each client session, by the session's id in hex."""
 
 # Raw SQL, because it runs in every transaction that stores keys.
 _ADVANCE: Final = """
@@ -32,9 +32,10 @@ _ADVANCE_IF_HELD: Final = _ADVANCE.format(_IS_HELD)
 _RAISE_IF_HELD: Final = (
     f"UPDATE ledger_storedsession SET last = %s WHERE id = %s AND last < %s AND {_IS_HELD}"
 )
-"""Raises the number of a session that already has a row, which is the usual case.
+"""SQL that raises a session's highest transaction number, if the session already has a row.
 
-It is faster than ``_ADVANCE_IF_HELD``, because SQLite needs no temporary table for it.
+It does nothing if the database has lost an id that this process stored earlier. It is tried before
+``_ADVANCE_IF_HELD``, which can also insert the row, but for which SQLite needs a slow temporary table.
 """
 
 
