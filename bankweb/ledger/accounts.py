@@ -68,7 +68,7 @@ POSITION_HEADER: Final = OpenApiParameter(
     {
         "type": "string",
         "maxLength": 2_500,
-        "pattern": r"^([0-9]{1,18}=[0-9]{1,18})(,[0-9]{1,18}=[0-9]{1,18})*$",
+        "pattern": r"^([0-9]{1,18}=[0-9]{1,18}( *, *[0-9]{1,18}=[0-9]{1,18})*)?$",
     },
     OpenApiParameter.HEADER,
     description="For `ryw`: copy this header from the response whose effects the read must see.",
@@ -234,6 +234,7 @@ class Balances(BankView):
         """
         query = read_query(request, IDS, CONSISTENCY)
         level, min_versions = Level[query["consistency"].upper()], _session_position(request)
+        await require_account(max(query["ids"]))
         balances = await gateway().balances(query["ids"], level)
         if level == Level.RYW:
             for account in balances.keys() & min_versions:

@@ -175,7 +175,13 @@ async def test_batches_keep_the_total_and_the_replicas_equal(bank: RunningBank) 
     listed = [row["balance"] for row in (await call_api(bank, "GET", "accounts/"))[1]["results"]]
     ids = ",".join(map(str, range(len(listed), 0, -1)))
     assert (await call_api(bank, "GET", f"accounts/balances/?ids={ids}"))[1]["balances"] == listed[::-1]
-    for bad, status in (("1,99999", 404), ("1,", 400), ("0", 400), ("1," * 1_000 + "1", 400)):
+    for bad, status in (
+        ("1,99999", 404),
+        (2**63 - 1, 404),
+        ("1,", 400),
+        ("0", 400),
+        ("1," * 1_000 + "1", 400),
+    ):
         assert (await call_api(bank, "GET", f"accounts/balances/?ids={bad}"))[0] == status
 
     async def fetch_nodes() -> list[dict[str, Any]]:

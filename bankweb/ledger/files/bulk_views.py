@@ -172,7 +172,7 @@ class BulkDetail(BankView):
 
 
 class LoadedFile(BankView):
-    @documented("What the bank has paid of a file", params=(SIZE,), errors=(409, 503))
+    @documented("What the bank has paid of a file", params=(SIZE,), errors=(404, 409, 503))
     async def get(self, request: HttpRequest, digest: str) -> schemas.LoadedFile:
         """Tells which rows of the file any user has paid. The shell's `load` asks this before it pays."""
         size = read_query(request, SIZE)["size"]
@@ -181,7 +181,10 @@ class LoadedFile(BankView):
         return (await bulk_judge.record_of(digest, size)).file
 
     @documented(
-        "Find other requests with transfers of a file", body=schemas.Bulk, params=(RENEWED,), errors=(503,)
+        "Find other requests with transfers of a file",
+        body=schemas.Bulk,
+        params=(RENEWED,),
+        errors=(404, 503),
     )
     async def post(self, request: HttpRequest, digest: str) -> schemas.Overlaps:
         """Finds earlier requests with transfers equal to those in the body. This changes nothing.
@@ -194,7 +197,7 @@ class LoadedFile(BankView):
 
 
 class Renewals(BankView):
-    @documented("Begin to pay a file anew", body=schemas.FilePart, errors=(409, 422, 503))
+    @documented("Begin to pay a file anew", body=schemas.FilePart, errors=(404, 409, 422, 503))
     async def post(self, request: HttpRequest, digest: str) -> schemas.LoadedPart:
         """Records that rows of the file are to be paid again, so that their earlier payments no longer count.
 
