@@ -228,6 +228,8 @@ def test_references_keys_and_bulks_are_found_in_postgresql(
                 lines = bank.rest("GET", "accounts/2/statement/")[1]["results"]
                 expected = [(None, bulk), *[(order["reference"], None)] * 2]
                 assert [(line["reference"], line["bulk"]) for line in lines] == expected
-                query = urlencode({"reference": order["reference"], "account": 2, "outcome": "committed"})
-                assert len(bank.rest("GET", f"transactions/?{query}")[1]["results"]) == 2 * run
+                path = f"transactions/?{urlencode({'reference': order['reference'], 'account': 2})}"
+                assert len(bank.rest("GET", path)[1]["results"]) == 2 * run
+                not_undone = bank.rest("GET", f"{path}&outcome=committed")[1]["results"]
+                assert len(not_undone) == 2
                 assert bank.rest("POST", "reset/", {"forget_keys": True})[0] == 200

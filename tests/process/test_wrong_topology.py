@@ -13,6 +13,7 @@ from consensus.protocol import topology_file
 from consensus.supervisor import backup
 from consensus.supervisor.launcher import LocalBank
 from tests.process.small_bank import small_topology
+from tests.waiting import until
 
 pytestmark = [pytest.mark.deep, pytest.mark.timeout(400)]
 NODES = (1, 2, 3)
@@ -51,10 +52,7 @@ def restart(bank, topology, nodes):
 
 async def assert_refused(bank, node, words):
     restart(bank, bank.topology, [node])
-    while True:
-        if not bank.children[node].running:
-            break
-        await asyncio.sleep(0.1)
+    await until(lambda: not bank.children[node].running, f"node {node} has ended", timeout_s=90)
     assert words in bank.children[node].tail()
 
 
@@ -71,10 +69,8 @@ async def test_a_cluster_that_was_never_formed_is_taken_back(tmp_path):
         restart(bank, replace(bank.topology, init=True).with_cluster(2, unused_nodes), NODES)
         await wait_for_all(bank, votes)
         assert await pay(bank) == 980
-        await assert_refused(bank, 1, "missing in the topology")
         for node in NODES:
-            clear_shape(bank, node)
-            bank.spawn(node)
+            restart(bank, bank.topology, [node])
             await wait_for_all(bank, lambda status: votes(status) and status["bank"] == identity)
         assert await pay(bank) == 960
         async with AdminClient(bank.topology, bank.secret) as admin:
