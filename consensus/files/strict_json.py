@@ -1,4 +1,7 @@
-"""Refuses JSON that decoders accept, but that loses a value or exhausts the stack of later code."""
+"""Decodes JSON, but refuses an object that repeats a key, and very deep nesting.
+
+Decoders accept both. They silently drop a value of the repeated key, and deep nesting can exhaust the stack.
+"""
 
 import json
 from collections import Counter

@@ -321,7 +321,8 @@ def _essence(beat: Beat) -> object:
 def _hint(request: Request, referee: Referee) -> rules.Hint:
     """Advise a student what to do next in an exercise, or how far to go back.
 
-    Here the hint's ``kept`` is a number of beats, not of moves. Its move may be just to let one beat pass.
+    The hint's ``kept`` is the number of beats of the student's run that stay; later ones are to be undone.
+    Its ``move`` is what to do then, which may be just to let one beat pass.
     """
 
     def after_the_start(tried: Sequence[str], ahead: int = 0) -> Attempt:
