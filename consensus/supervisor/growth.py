@@ -27,7 +27,7 @@ from consensus.client.formation import FormationError, form, wait_for_leaders
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
 from consensus.protocol.topology_hosts import nodes_by_host, with_new_cluster
-from consensus.protocol.types import ClusterId, NodeId
+from consensus.protocol.types import ClusterId, NodeId, majority
 from consensus.supervisor import added_clusters, capacity, experiment_lock, ports, start_over
 from consensus.supervisor.added_clusters import AddedCluster
 from consensus.supervisor.folder import cause_of
@@ -42,6 +42,7 @@ TITLE: Final = "Adding a cluster"
 START_OVER_TITLE: Final = "Starting over"
 WAIT_S: Final = 60.0
 """How long to wait for the nodes to answer while a new cluster is formed, in case one is restarting."""
+REGISTRAR_WAIT_S: Final = 5.0
 NO_RESIZING_ON_HOSTS: Final = (
     "this bank's nodes are started on their hosts, so a cluster is resized there: add one of the new size, "
     "and retire the old one into it (see Operations in the manual)"
@@ -248,7 +249,7 @@ class Growth:
         if resizing := self._resizing():
             raise GrowthError(f"cluster {resizing[0]} is being resized; one at a time")
         if unfinished := self._unfinished():
-            raise GrowthError(f"cluster {unfinished.id} is being added; finish that first")
+            raise GrowthError(f"cluster {unfinished.id} is half added; finish that first, with Add a cluster")
 
     def end_resizing(self, cluster: ClusterId) -> None:
         """Forget that another cluster is to take the place of ``cluster``. Both clusters stay in the bank."""
@@ -263,6 +264,8 @@ class Growth:
             # The new nodes are not claimed, since they would then refuse the seal that forms them.
             admin = await held.enter_async_context(AdminClient(self._formed(), self._bank.secret))
             try:
+                if is_new:
+                    await _require_registrar(admin)
                 await held.enter_async_context(admin.exclusive(TITLE))
             except ClientError as error:
                 raise GrowthError(str(error)) from error
@@ -443,6 +446,14 @@ class Growth:
             self._bank.folder.store_topology(topology)
             self._bank.topology = topology
         self._store([replace(cluster, is_complete=True) for cluster in self._added])
+
+
+async def _require_registrar(admin: AdminClient) -> None:
+    """Raises GrowthError if the cluster that decides additions is down, as the adding would stop halfway."""
+    registrar = admin.topology.registrar
+    statuses = await admin.statuses(registrar.members, REGISTRAR_WAIT_S)
+    if len(statuses) < majority(len(registrar.members)):
+        raise GrowthError(f"cluster {registrar.id} is down, and adding a cluster needs it; restart its nodes")
 
 
 def commands_for_hosts(topology: Topology) -> str:

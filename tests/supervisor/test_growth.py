@@ -172,6 +172,15 @@ async def test_requests_at_one_time_and_repeated_keys_add_one_cluster(tmp_path: 
 
 
 @pytest.mark.process
+async def test_no_adding_begins_while_the_first_cluster_is_down(tmp_path: Path) -> None:
+    async with running(tmp_path) as supervisor:
+        supervisor.handle({"op": "kill", "node": 1})
+        with pytest.raises(ControlError, match="cluster 1 is down"):
+            await begin(supervisor)
+        assert len(supervisor.bank.folder.stored_topology().clusters) == 1
+
+
+@pytest.mark.process
 @pytest.mark.deep
 async def test_the_next_request_completes_an_adding_that_has_given_up(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -179,8 +188,8 @@ async def test_the_next_request_completes_an_adding_that_has_given_up(
     async with running(tmp_path) as supervisor:
         with monkeypatch.context() as patch:
             patch.setattr(growth, "WAIT_S", 0.5)
-            supervisor.handle({"op": "kill", "node": 1})
             await begin(supervisor)
+            supervisor.handle({"op": "kill", "node": 1})
             assert "node 1 cannot take part" in await failure_at_end(supervisor)
         supervisor.handle({"op": "restart", "node": 1})
         assert (await begin(supervisor), await failure_at_end(supervisor)) == (2, "")
