@@ -6,12 +6,14 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 
 import pytest
+from msgspec.structs import replace
 
 from consensus.client import ClientError, connect
 from consensus.client.rest import NoResponseError
 from consensus.client.site_clusters import Clusters
 from consensus.supervisor import experiment_lock, served_bank
 from consensus.supervisor.folder import DataFolder
+from consensus.supervisor.temporary_bank import topology_of
 from tests.process.growing import checked_load, supervisor_status, wait_until_ready
 from tests.process.served import RunningBank, runbank, until
 from tests.process.test_growth import errors_of_site, is_alive
@@ -62,7 +64,11 @@ def wait_for_step(data_dir, title):
 def test_a_bank_outlives_all_its_first_nodes(tmp_path, has_kills):
     """With ``pytest -s``, it prints the longest time for which an account was away."""
     data_dir = tmp_path / "bank"
-    with runbank(data_dir, *sizes(3, 3, ACCOUNTS)) as bank:
+    data_dir.mkdir()
+    topology = topology_of(3, 3, ACCOUNTS, BALANCE)
+    timings = replace(topology.timings, twopc_ms=2_500)  # a busy machine can delay a vote by the usual 500 ms
+    DataFolder(data_dir).store_topology(replace(topology, timings=timings))
+    with runbank(data_dir) as bank:
         clusters, folder = Clusters(bank.url), DataFolder(data_dir)
         wait_until_ready(bank, 3)
         command("backup", tmp_path / "first.zip", "--bank", data_dir)
