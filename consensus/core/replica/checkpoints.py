@@ -1,6 +1,7 @@
 """When a replica writes a checkpoint, and what it may forget once that is durable."""
 
 from collections.abc import Callable
+from typing import Final
 
 from consensus.core.bank.state import BankState
 from consensus.core.context import Context
@@ -8,6 +9,13 @@ from consensus.core.paxos.acceptor import Acceptor
 from consensus.core.paxos.learner import Learner
 from consensus.protocol.messages.records import Watermark
 from consensus.protocol.types import Slot
+
+FORWARDS_MAX: Final = 10_000
+"""A checkpoint is also due once so many accounts have left or returned since the state was last hashed.
+
+Their entries are small, so the other limits would be reached late. The checkpoint then hashes all their
+forwards at once, and a node that does so for half a million answers nothing for seconds.
+"""
 
 
 class Checkpoints:
@@ -50,6 +58,7 @@ class Checkpoints:
             return
         limits = self._ctx.limits
         is_due = self._slots_since >= limits.checkpoint_slots or self._bytes_since >= limits.checkpoint_bytes
+        is_due = is_due or len(self._state().moves.hashed_forwards) >= FORWARDS_MAX
         if is_due and not self._writing and not self._acceptor.installing:
             self._begin(is_full=False)
 
