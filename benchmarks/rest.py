@@ -96,7 +96,7 @@ async def _benchmark(report: Report, options: argparse.Namespace) -> None:
             report, title, send_batches, topology(), options.rounds, options.duration, options.seed
         )
         await report.measure(rest_group(topology, options.duration), options.rounds)
-    if not options.just_singles:
+    if not (options.just_singles or options.just_rates):
         await wide.measure(report, ["pay"], options.rounds)
 
 
@@ -107,6 +107,7 @@ def main(argv: list[str] | None = None) -> int:
     parser.add_argument("--seed", type=int, default=1, help="the same seed gives the same transfers (1)")
     only = parser.add_mutually_exclusive_group()
     only.add_argument("--just-singles", action="store_true", help="measure only the rate of single transfers")
+    only.add_argument("--just-rates", action="store_true", help="measure all rates, but no processor time")
     only.add_argument("--only-cost", action="store_true", help="measure only the processor time")
     return run_program("bench-rest", parser, argv, _benchmark)
 
