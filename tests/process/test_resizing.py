@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from consensus.client import ClientError, connect
 from consensus.client.rest import NoResponseError
 from consensus.client.site_clusters import Clusters
+from consensus.protocol import topology_file
 from consensus.supervisor import experiment_lock, served_bank
 from consensus.supervisor.folder import DataFolder
 from consensus.supervisor.temporary_bank import topology_of
@@ -67,7 +68,7 @@ def test_a_bank_outlives_all_its_first_nodes(tmp_path, has_kills):
     data_dir.mkdir()
     topology = topology_of(3, 3, ACCOUNTS, BALANCE)
     timings = replace(topology.timings, twopc_ms=2_500)  # a busy machine can delay a vote by the usual 500 ms
-    DataFolder(data_dir).store_topology(replace(topology, timings=timings))
+    (data_dir / "nodes.yaml").write_text(topology_file.dump(replace(topology, timings=timings)))
     with runbank(data_dir) as bank:
         clusters, folder = Clusters(bank.url), DataFolder(data_dir)
         wait_until_ready(bank, 3)
