@@ -4,12 +4,14 @@ import random
 import subprocess
 import sys
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 
 import pytest
 
 from consensus.client import AbortedError, RefusedError, UnknownAccountError, connect
+from consensus.node.access_stats import MARK_INTERVAL_US
 from tests.process.served import ROOT, runbank, until
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(300)]
@@ -119,6 +121,8 @@ def test_a_plan_spreads_new_accounts_while_more_are_opened_and_leaves_the_opener
         accounts = list(client.open_accounts(300).opened)
         client.transfer_many([1] * 300, accounts, [1_000] * 300)
         until(lambda: sizes(bank) == [1, 1, 301], "the new accounts have gathered in one cluster")
+        # Nodes date their traffic only so finely, and the site ignores what seems older than the reset.
+        time.sleep(2 * MARK_INTERVAL_US / 1e6)
         groups = [accounts[start::30] for start in range(30)]
         pairs = [rng.sample(rng.choice(groups), 2) for _ in range(6_000)]
         client.transfer_many(*zip(*pairs, strict=True), [1] * len(pairs))
