@@ -3,6 +3,9 @@
 The nodes record the progress of a retirement, so the site need not store it.
 """
 
+import asyncio
+from typing import Final
+
 from django.conf import settings
 from django.urls import reverse
 
@@ -13,6 +16,7 @@ from bankweb.orchestration.experiments import REDISTRIBUTION, Experiment, experi
 from bankweb.orchestration.node_connections import connections
 from bankweb.redistribution import schemas
 from bankweb.redistribution.drains import drains
+from bankweb.redistribution.execution import VERIFY_S
 from bankweb.redistribution.outage import outage
 from bankweb.redistribution.service import redistributions
 from bankweb.rest.problems import Problem
@@ -21,6 +25,8 @@ from consensus.client.admin_client import AdminClient
 from consensus.client.errors import OperatorError
 from consensus.client.exclusive import BankBusyError
 from consensus.protocol.types import ClusterId
+
+POLL_S: Final = 0.2
 
 
 async def retire(cluster: ClusterId, heir: ClusterId, actor: str) -> schemas.Retirement:
@@ -53,11 +59,21 @@ async def _require_possible(cluster: ClusterId, heir: ClusterId) -> None:
     if reason := retirement.refusal(topology(), cluster, heir):
         raise Problem("conflict" if cluster in topology().listed_by_id else "not_found", reason)
     if cluster in topology().cluster_by_id:
+        await _wait_for_end_of_drain(cluster)
         redistributions().require_idle()
         await drains().read()
         drains().require_open({heir})
         if down := outage(topology().cluster_by_id):
             raise Problem("unavailable", f"{down}, so nothing was done; try again when it is back")
+
+
+async def _wait_for_end_of_drain(cluster: ClusterId) -> None:
+    """A drain goes on for some seconds after its cluster is reported as drained, to measure its effect."""
+    for _ in range(round(4 * VERIFY_S / POLL_S)):
+        row = redistributions().active
+        if row is None or row.drained_cluster != cluster or cluster not in drains().known_drained:
+            return
+        await asyncio.sleep(POLL_S)
 
 
 async def _retire_on_nodes(cluster: ClusterId, heir: ClusterId) -> None:

@@ -5,7 +5,7 @@ import pytest
 from consensus.client import ClientError, connect
 from consensus.client.site_clusters import Clusters
 from tests.process.growing import HUB, checked_load, supervisor_status, wait_until_ready
-from tests.process.served import runbank
+from tests.process.served import runbank, until
 from tests.process.test_steering import BALANCE, check_statements, command, sizes
 from tests.waiting import until_blocking
 
@@ -56,3 +56,14 @@ def test_two_of_three_clusters_retire_under_load(tmp_path):
             lambda: bank.rest("GET", path)[1]["status"] not in ("queued", "running"), timeout_s=120
         )
         assert bank.rest("GET", path)[1]["status"] == "done", bank.rest("GET", path)
+
+
+def test_a_cluster_retires_as_soon_as_it_is_reported_as_drained(tmp_path):
+    data_dir = tmp_path / "bank"
+    with runbank(data_dir, *sizes(2, 1, 100)) as bank:
+        wait_until_ready(bank, 2)
+        with checked_load(data_dir):  # with traffic, the drain goes on to measure its effect
+            assert bank.rest("POST", "clusters/1/drain/")[0] == 200
+            until(lambda: bank.rest("GET", "clusters/")[1]["results"][0]["state"] == "drained", "the drain")
+            status, answer = bank.rest("POST", "clusters/1/retire/", {"into": 2})
+            assert status == 200, answer
