@@ -23,6 +23,7 @@ from consensus.benchmark.metrics import RunMetrics
 from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.runner import run_bench
 from consensus.cli.bench.harness import Figure, Group, Report, run_program, standard_topology
+from consensus.cli.common.command import UsageError
 from consensus.client.admin_client import AdminClient
 from consensus.percentiles import percentile
 from consensus.redistribution.mover import AccountMove, MoveBatch, Mover
@@ -85,6 +86,10 @@ async def redistribute_under_load(bank: LocalBank, clock: _LoadClock) -> dict[st
         plan, _ = await make_plan(traffic.window(now_ms, HALF_LIFE_S), placement, {})
         planning_s = time.monotonic() - planning_began_s
         to_stderr(f"planned in {planning_s:.1f} s: {plan['status']}, {len(plan['moves'])} moves")
+        if not plan["moves"]:  # on a slow machine, the traffic is too thin to show the communities
+            raise UsageError(
+                "the plan moves no account, so there is nothing to measure; try fewer --accounts"
+            )
         batches: list[MoveBatch] = []
 
         async def on_batch_update(batch: MoveBatch) -> None:
@@ -232,8 +237,11 @@ async def _run_round(report: Report, options: argparse.Namespace) -> None:
         async def load_and_redistribute(round_number: int) -> dict[str, Any]:
             clock = _LoadClock()
             load_task = asyncio.create_task(run_bench(topology, bank.secret, load, clock.on_progress))
-            redistribution_result.update(await redistribute_under_load(bank, clock))
-            return await load_task
+            try:
+                redistribution_result.update(await redistribute_under_load(bank, clock))
+                return await load_task
+            finally:
+                load_task.cancel()
 
         await report.measure(
             Group(
