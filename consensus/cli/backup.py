@@ -10,8 +10,6 @@ from typing import Any
 
 from consensus import project
 from consensus.cli.common import command, target_bank
-from consensus.cli.shell import folder_record, folder_record_copy
-from consensus.cli.shell.backend import BackendError
 from consensus.supervisor import backup, site_books
 from consensus.supervisor.backup_archive import Draft
 from consensus.supervisor.backup_file import BackupError
@@ -68,10 +66,10 @@ async def _save(options: dict[str, Any]) -> int:
 async def _add_books(draft: Draft, options: dict[str, Any]) -> list[str]:
     """Add to a backup the records that prevent paying twice, which the nodes do not hold.
 
-    These are the site's idempotency keys, references and paid files, and the shell's record of paid files.
+    These are the site's idempotency keys, references and paid files.
     Returns a message for each part that is missing, since the balances are worth saving without it.
     """
-    site, folder, gaps = target_bank.site(options), target_bank.folder_of(options), []
+    site, gaps = target_bank.site(options), []
     try:
         if site.exists:
             if await site_books.has_lost_keys(site):
@@ -85,9 +83,4 @@ async def _add_books(draft: Draft, options: dict[str, Any]) -> list[str]:
             f"this backup lacks the site's keys, references and paid files: {error}. Repeat it once the site "
             "runs. After a restore of this one, a site that lacks them refuses new keys and files"
         )
-    try:
-        if folder is not None and (folder / folder_record.FILE_NAME).exists():
-            await folder_record_copy.save(folder, draft, to_stderr)
-    except BackendError as error:
-        gaps.append(f"this backup lacks the record of the files that a shell has paid: {error}. Repeat it")
     return gaps

@@ -8,15 +8,12 @@ import argparse
 import asyncio
 import sys
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 from consensus import project
 from consensus.cli.common import command, target_bank
-from consensus.cli.shell import folder_record_copy
-from consensus.cli.shell.backend import BackendError
 from consensus.client.admin_client import AdminClient
 from consensus.supervisor import backup, backup_archive, backup_history, site_books
 from consensus.supervisor.backup import UnconfirmedError
@@ -88,7 +85,7 @@ async def _restore_all(admin: AdminClient, books: _Books, options: dict[str, Any
 
 
 async def _add_only_keys(admin: AdminClient, archive: Archive, books: _Books) -> int:
-    if site_books.HEAD_MEMBER not in archive and folder_record_copy.MEMBER not in archive:
+    if site_books.HEAD_MEMBER not in archive:
         raise BackupError(f"{archive.name} holds no keys; nothing was done")
     await asyncio.to_thread(backup_history.verify_all_else, archive)
     async with admin.exclusive("A restore"):
@@ -101,7 +98,7 @@ async def _add_only_keys(admin: AdminClient, archive: Archive, books: _Books) ->
 
 
 class _Books:
-    """Restores the parts of a backup that the nodes do not hold: the site's and the shell's payment records.
+    """Restores the parts of a backup that the nodes do not hold: the site's payment records.
 
     Errors are collected in ``failures``, since a site that is down must not prevent a restore.
     """
@@ -111,24 +108,17 @@ class _Books:
         self._site = target_bank.site(options)
         self._restoration = site_books.Restoration(self._site, archive, to_stderr)
         self._site_takes_part = site_books.HEAD_MEMBER in archive
-        self._are_loads_due = folder_record_copy.MEMBER in archive
         self.failures: list[str] = []
         self.are_keys_lost = False
 
     async def add(self) -> None:
-        """Add the backup's records to the site's and the shell's. Call this before the nodes are restored."""
+        """Add the backup's records to the site's. Call this before the nodes are restored."""
         await self._at_site(self._restoration.add)
-        with suppress(BackendError):  # a running load ends at the restore, and ``conclude`` tries again
-            await self._add_loads(wait_s=0)
 
     async def conclude(self, admin: AdminClient) -> None:
         incarnation = max((status["incarnation"] for status in (await admin.statuses()).values()), default=0)
         await self._at_site(partial(self._restoration.conclude, incarnation))
         await self._at_site(self._ask_for_lost_keys)
-        try:
-            await self._add_loads(folder_record_copy.PATIENCE_S)
-        except BackendError as error:
-            self.failures.append(f"a shell's `load` would pay the backup's files again: {error}")
 
     async def _ask_for_lost_keys(self) -> None:
         self.are_keys_lost = await site_books.has_lost_keys(self._site)
@@ -140,13 +130,6 @@ class _Books:
         except site_books.SiteError as error:
             self._site_takes_part = False
             self.failures.append(f"the site has not got all keys, references and paid files: {error}")
-
-    async def _add_loads(self, wait_s: float) -> None:
-        if self._are_loads_due:
-            if (folder := target_bank.folder_of(self._options)) is None:
-                raise BackendError("their record belongs in the data folder of a bank on one machine")
-            await folder_record_copy.restore(folder, self._archive, to_stderr, wait_s)
-            self._are_loads_due = False
 
     def list_added_people(self) -> None:
         if names := ", ".join(self._restoration.added_people):
