@@ -11,7 +11,8 @@ the bank stops. The history came with 0.7. Since 0.8, the bank has an added clus
 position of an export. Since 0.9, it has started over before all that, and it has a stored sample of traffic.
 Beside the folder lies a ``start-over.json``, with which the bank would start over again. Since 0.10, it
 has the keys, references and unfinished payments of ``released_payments.py``. Since 0.11, it has the
-loaded files of ``released_files.py``, and a user's session.
+loaded files of ``released_files.py``, and a user's session. Since 0.12, it has opened accounts, and its
+drained cluster has retired. The backup has the history and the site's keys.
 """
 
 import asyncio
@@ -195,13 +196,25 @@ def create_data(bank: RunningBank) -> list[str]:
     return tx_ids
 
 
-def add_and_drain(bank: RunningBank) -> None:
+def add_and_retire(bank: RunningBank) -> None:
     """Cluster 4 takes the place of cluster 3. A repeat of the adding's key adds no other."""
     clusters = Clusters(bank.url)
     added = clusters.add(ADDING_KEY)
     assert clusters.wait(clusters.fill(added.id)).status == "done"
     assert clusters.wait(clusters.drain(3)).status == "done"
     until(lambda: clusters.states()[2].state == "drained", "cluster 3 is drained")
+    clusters.retire(3, into=added.id)
+    until(lambda: [each.id for each in clusters.states()] == [1, 2, 4], "cluster 3 has retired")
+
+
+def open_and_fund(bank: RunningBank) -> dict[str, Any]:
+    """Open two accounts, and pay the first. A repeat does neither again."""
+    status, opened = bank.rest("POST", "accounts/", {"count": 2}, **{"Idempotency-Key": "key-opening"})
+    assert status in (200, 201), opened
+    request = {"sender": 60, "receiver": ACCOUNTS + 1, "amount": 6}
+    status, funded = bank.rest("POST", "transactions/", request, **{"Idempotency-Key": "key-funding"})
+    assert (status, funded["outcome"]) == (200, "committed"), funded
+    return {"opening": opened["id"], "funding": funded["id"]}
 
 
 def fetch_clusters(bank: RunningBank) -> list[list[Any]]:
@@ -219,7 +232,7 @@ def export_since_position(data_dir: Path, name: str) -> list[dict[str, str]]:
 
 def hub_and_partners(bank: RunningBank) -> tuple[int, list[int]]:
     """An account of cluster 1, and five of cluster 2."""
-    accounts = fetch_all_rows(bank, "accounts")
+    accounts = fetch_all_rows(bank, "accounts")[:ACCOUNTS]
     first, second = ([row["id"] for row in accounts if row["cluster"] == cluster] for cluster in (1, 2))
     return first[-1], second[-5:]
 
@@ -370,20 +383,21 @@ def main(archive: Path) -> None:
             wait_until_ready(bank, 3)
             first = topology_file.load(data_dir / "nodes.yaml")
             tx_ids = [*create_data(bank), discarded]
-            add_and_drain(bank)
+            add_and_retire(bank)
             hub, partners = hub_and_partners(bank)
             members = asyncio.run(send_convoy(data_dir, hub, partners))
             until(lambda: _has_recorded_convoy(bank, members), "the convoy is recorded")
             status, body = bank.rest("POST", "recordings/", {})
             assert status in (200, 201), body
             responses = {"bulk": send_bulk(bank), "many": transfer_many(data_dir)}
+            responses["opened"] = open_and_fund(bank)
             responses |= {"unfinished": unfinished, "keyed": pay_under_keys(bank), "found": look_up(bank)}
             responses |= {"loaded": load_files(bank, data_dir), "session": add_teacher(bank, data_dir)}
             responses |= fetch_names_and_clip(bank, send_by_hand(bank, data_dir))
             responses |= fetch_rest_answers(bank, tx_ids)
             responses["convoy"] = fetch_convoy(bank, responses["recording"], members)
             # They have paid singly, in a batch, in bulks or by hand, and take no part in the prepared convoy.
-            payers = {1, 3, 6, 7, 10, 40, 41, 50, 55} - {hub, *partners}
+            payers = {1, 3, 6, 7, 10, 40, 41, 50, 55, ACCOUNTS + 1} - {hub, *partners}
             responses["statements"] = fetch_statements(bank, sorted(payers))
             responses["clusters"] = fetch_clusters(bank)
             until(lambda: bank.rest("GET", "map/now/")[1]["headline"]["of"] == "last_traffic", "a rest")

@@ -37,6 +37,7 @@ from tests.compatibility.record_bank import (
     fetch_rest_answers,
     fetch_statements,
     identity,
+    open_and_fund,
     pay_rent,
     send_bulk,
     transfer_many,
@@ -182,6 +183,8 @@ def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> N
             repeated |= {"found": look_up(bank), "keyed": pay_under_keys(bank)}
             status, refusal = bank.rest("POST", "clusters/", None, **{"Idempotency-Key": DISCARDED_KEY})
             assert status == 409, refusal
+        if "opened" in before:
+            repeated["opened"] = open_and_fund(bank)
         if before.pop("loaded", None):
             for output in load_files(bank, data_dir):
                 assert "has paid them before: lines 1" in output and "paying 1 transfer " in output, output
@@ -189,7 +192,7 @@ def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> N
         if "statements" in before:
             repeated["statements"] = fetch_statements(bank, before["statements"])
         if "clusters" in before:
-            assert Clusters(bank.url).add(ADDING_KEY).id == len(before["clusters"])
+            assert Clusters(bank.url).add(ADDING_KEY).id == before["clusters"][-1][0]
             until(lambda: fetch_clusters(bank) == before["clusters"], "the clusters are as they were")
             repeated["clusters"] = fetch_clusters(bank)
             exported = export_since_position(data_dir, "second.csv")
@@ -235,7 +238,7 @@ def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> N
 
 
 @pytest.mark.timeout(240)
-@pytest.mark.parametrize("release", ["0.9", "0.10", "0.11"])
+@pytest.mark.parametrize("release", ["0.9", "0.10", "0.11", "0.12"])
 def test_starting_over_is_completed_if_a_release_has_decided_it(release: str, tmp_path: Path) -> None:
     with tarfile.open(ROOT / f"tests/data/release-{release}.tar.xz") as archive:
         archive.extractall(tmp_path)

@@ -11,7 +11,7 @@ FALSE_ENDINGS = ("289 47e c8b b14", "289 47e cce c75 f15 7e0", "289 47e 14e fad 
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("release", ["0.4", "0.5", "0.6", "0.7", "0.8", "0.9", "0.10", "0.11"])
+@pytest.mark.parametrize("release", ["0.4", "0.5", "0.6", "0.7", "0.8", "0.9", "0.10", "0.11", "0.12"])
 def test_links_of_a_release_keep_their_beats(release):
     """Its stories, the solutions of its exercises, textbook scenarios, and random moves."""
     for *link, beats in read(Path(__file__).parents[1] / f"data/sandbox-links-{release}.tsv"):
