@@ -170,5 +170,5 @@ requirements: $(DEV) ## Compile requirements*.txt from pyproject.toml
 	@exec $(PY) scripts/requirements.py compile $(ARGS)
 
 clean: ## Remove what was built and installed here; banks (var/) stay
-	rm -rf .venv node_modules dist staticfiles .pytest_cache .mypy_cache .ruff_cache .import_linter_cache .hypothesis
+	rm -rf .venv node_modules test-results dist staticfiles .pytest_cache .mypy_cache .ruff_cache .import_linter_cache .hypothesis
 	find bankweb benchmarks consensus scripts tests -name __pycache__ -type d -prune -exec rm -rf {} +

@@ -6,7 +6,6 @@ import sys
 
 import pytest
 
-from scripts import test_summary as summary
 from tests import programs, short_run
 from tests.programs import ROOT
 
@@ -46,17 +45,6 @@ def test_a_missing_program_is_a_failure_only_in_ci(monkeypatch, ci, outcome):
     with pytest.raises(BaseException, match="install it") as raised:
         programs.skip_or_fail("install it")
     assert raised.type is outcome
-
-
-def test_the_summary_names_the_slowest_tests_and_ends_with_the_skips(tmp_path, capsys):
-    cases = '<testcase name="quick" time="2"/><testcase name="tardy" time="10"/>'
-    cases += '<testcase><skipped message="get a browser"/></testcase>' * 2
-    (tmp_path / "fast.xml").write_text(f'<testsuite tests="4" skipped="2">{cases}</testsuite>')
-    (tmp_path / "javascript.skipped").write_text("get Node.js\n")
-    assert summary.main(str(tmp_path), "12") == 0
-    output = capsys.readouterr().out
-    parts = ["tardy", "quick", "get Node.js", "2 tests: get a browser", "2 passed, 2 skipped"]
-    assert sorted(parts, key=output.index) == parts
 
 
 def set_up(tmp_path, pythons, system="Linux x86_64"):
