@@ -1,5 +1,6 @@
 """A file is replaced whole or not at all, and no draft stays."""
 
+import os
 from pathlib import Path
 
 import pytest
@@ -17,3 +18,19 @@ def test_the_old_content_stays_until_the_new_is_whole(tmp_path: Path) -> None:
         draft.write_text("new")
         assert path.read_text() == "old"
     assert (path.read_text(), list(tmp_path.iterdir())) == ("new", [path])
+
+
+def test_a_link_stays_and_its_target_is_replaced(tmp_path: Path) -> None:
+    (tmp_path / "disk").mkdir()
+    (link := tmp_path / "link").symlink_to("disk/file")
+    with replacing(link, tmp_path / "draft") as draft:
+        draft.write_text("new")
+        assert draft.parent.name == "disk"
+    assert link.is_symlink() and link.read_text() == "new"
+
+
+def test_a_pipe_is_refused(tmp_path: Path) -> None:
+    os.mkfifo(pipe := tmp_path / "pipe")
+    with pytest.raises(OSError, match="not a regular file"), replacing(pipe, tmp_path / "draft") as draft:
+        draft.write_text("new")
+    assert pipe.is_fifo()

@@ -93,7 +93,7 @@ async def _export(options: dict[str, Any]) -> int:
         raise command.UsageError(f"FILE: must be a regular file for CSV, such as history.csv.gz, not {path}")
     if options.get("position"):
         return await _export_piece(options, path, options["position"])
-    export = await _write(options, replaced_durably(path.resolve()), start=None)
+    export = await _write(options, replaced_durably(path), start=None)
     for gap in export.gaps:
         command.print_error(NAME, gap)
     if options["json"]:

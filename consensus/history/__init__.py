@@ -20,7 +20,7 @@ A commit travels through these modules::
 
 A backup takes it further::
 
-    supervisor/backup_history.py copies the blocks into a backup, and uploads them for a restore
+    backups/backup_history.py    copies the blocks into a backup, and uploads them for a restore
     history/parcels.py           is the form in which they travel
     node/restored_history.py     stores them for the incarnation that the restore begins
 """

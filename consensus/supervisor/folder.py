@@ -255,7 +255,7 @@ def replaced_durably(path: Path, mode: int = 0o644) -> Iterator[BinaryIO]:
             yield file
             file.flush()
             files.sync(file.fileno())
-    files.sync_folder(path.parent)
+    files.sync_folder(draft.parent)
 
 
 def _hash_of(data: bytes) -> str:

@@ -5,6 +5,7 @@ Each is detected by the test that ``tests/virtual/test_recovery_mutations.py`` n
 
 from msgspec.structs import replace
 
+from consensus.backups import backup
 from consensus.core.paxos.acceptor import Acceptor
 from consensus.core.paxos.learner import Learner, Lives
 from consensus.core.paxos.paxos import Paxos
@@ -12,7 +13,7 @@ from consensus.core.paxos.timers import ElectionTimer
 from consensus.core.replica import transfer
 from consensus.core.replica.checkpoints import Checkpoints
 from consensus.storage import checkpoint, segments
-from consensus.supervisor import backup, consistent_cut
+from consensus.supervisor import consistent_cut
 
 
 def the_last_segment_is_the_newest_that_exists(patch):

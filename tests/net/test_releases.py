@@ -4,6 +4,7 @@ import msgspec
 import pytest
 
 from consensus import project
+from consensus.backups import backup
 from consensus.client import BankClient, UnreachableError, connect
 from consensus.client.admin_client import AdminClient
 from consensus.client.errors import OperatorError
@@ -11,7 +12,6 @@ from consensus.net.control import Control
 from consensus.net.reconnect import Target
 from consensus.protocol import topology_file
 from consensus.protocol.messages.control import PROTOCOL_VERSION
-from consensus.supervisor import backup
 from tests.client.fake_node import SECRET, FakeNode, start_fake_bank
 from tests.net.nodes import Owner, listening_node, raw_connection, wait_for_close
 from tests.waiting import until

@@ -9,14 +9,15 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
+from consensus.backups import backup, backup_file, restoring
+from consensus.backups.backup_archive import Archive
+from consensus.backups.backup_file import BackupError
 from consensus.client.admin_client import AdminClient
 from consensus.client.bank import BankClient
 from consensus.client.errors import OperatorError
 from consensus.client.exclusive import BankBusyError, Claim
 from consensus.core.bank.origin import Origin
-from consensus.supervisor import backup, backup_file, consistent_cut
-from consensus.supervisor.backup_archive import Archive
-from consensus.supervisor.backup_file import BackupError
+from consensus.supervisor import consistent_cut
 from consensus.supervisor.consistent_cut import CutError, take_cut
 from tests.node.cluster import SECRET, Bank, topology
 
@@ -121,7 +122,7 @@ async def test_torn_backup_of_release_0_2_needs_force_and_names_the_difference(a
     rewritten(torn, {"cluster-2": zipfile.Path(early, "cluster-2").read_bytes(), "cut.json": None})
     before = await audit(admin)
     with pytest.raises(BackupError, match=r"5,994 instead of 6,000 \(-6\).*--force"):
-        await backup.restore(admin, torn, quiet)
+        await restoring.restore(admin, torn, quiet)
     assert (await audit(admin)).incarnation == before.incarnation
 
 
@@ -133,9 +134,9 @@ async def test_forced_restore_reports_the_money_that_is_there(admin, tmp_path):
     contents = backup_file.read(torn)
     state = contents.states[1]
     state.accounts[2].balance += 68
-    stream = backup.OutgoingTransfer(state.capture(everything=True), 0).next_chunk(0)
+    stream = restoring.OutgoingTransfer(state.capture(everything=True), 0).next_chunk(0)
     rewritten(torn, {"cluster-1": stream.rows, "cut.json": None})
-    assert (await backup.restore(admin, torn, quiet, force=True)).total == 6_068
+    assert (await restoring.restore(admin, torn, quiet, force=True)).total == 6_068
 
 
 async def test_any_flipped_bit_is_reported_or_harmless(admin, tmp_path):
@@ -174,7 +175,7 @@ async def test_misleading_topology_is_refused_before_the_bank_is_touched(admin, 
     ):
         async with AdminClient(wrong, SECRET) as mistaken:
             with pytest.raises(BackupError, match=reason):
-                await backup.restore(mistaken, tmp_path / "b.zip", quiet)
+                await restoring.restore(mistaken, tmp_path / "b.zip", quiet)
     assert await balance(admin, 1) == 94
 
 
@@ -187,7 +188,7 @@ async def test_restore_is_whole_where_the_bank_corrects_the_topology(admin, tmp_
     for other in (larger, turned, replace(admin.topology, lease=True)):
         await pay(admin, 1, 31, 1)
         async with AdminClient(other, SECRET) as mistaken:
-            await backup.restore(mistaken, tmp_path / "b.zip", quiet)
+            await restoring.restore(mistaken, tmp_path / "b.zip", quiet)
         assert (await audit(admin)).accounts == saved
         assert [each["serving"] for each in (await admin.statuses()).values()] == [[1, 2]] * 6
 
@@ -202,7 +203,7 @@ async def test_reset_after_an_abandoned_restore_does_not_start_from_its_upload(a
             raise InterruptedError
 
     with pytest.raises(InterruptedError):
-        await backup.restore(admin, tmp_path / "b.zip", abandon)
+        await restoring.restore(admin, tmp_path / "b.zip", abandon)
     await admin.reset(60)
     assert await balance(admin, 1) == 100
 
@@ -240,7 +241,7 @@ async def test_origin_tells_which_payments_two_restores_have_kept(admin, tmp_pat
             payments.append((str(result.id), (await audit(admin)).incarnation, result.positions[0]["slot"]))
             if is_saved:
                 await backup.save(admin, tmp_path / name, quiet)
-        await backup.restore(admin, tmp_path / name, quiet)
+        await restoring.restore(admin, tmp_path / name, quiet)
 
     async def kept():
         origin = msgspec.convert((await admin.call(2, "origin"))["origin"], Origin)

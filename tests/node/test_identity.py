@@ -5,6 +5,8 @@ import shutil
 import pytest
 from msgspec.structs import replace
 
+from consensus.backups import backup, restoring
+from consensus.backups.backup_file import BackupError
 from consensus.client import BankClient
 from consensus.client.admin_client import AdminClient
 from consensus.client.errors import OperatorError
@@ -12,8 +14,7 @@ from consensus.client.formation import form
 from consensus.node.health_file import readiness
 from consensus.node.runtime import Node
 from consensus.protocol.messages.control import FEATURE_LEVEL
-from consensus.supervisor import backup, ports
-from consensus.supervisor.backup_file import BackupError
+from consensus.supervisor import ports
 from tests.net.nodes import hello_frame, raw_connection, wait_for_close
 from tests.node.cluster import SECRET, Bank, topology
 from tests.node.test_runtime import transfer, wait_for_balances
@@ -121,7 +122,7 @@ async def test_after_losing_a_majority_a_bank_keeps_its_identity_with_any_backup
     bank.start(1, 2, bootstrap=False)
     await bank.wait_status(lambda statuses: "lost their disks" in statuses[1]["note"])
     async with AdminClient(bank.topology, SECRET) as admin:
-        await backup.restore(admin, path, print)
+        await restoring.restore(admin, path, print)
     await wait_for_balances(bank, 93, 107)
     assert await bank.identity() == identity
 
@@ -145,7 +146,7 @@ async def test_empty_nodes_that_join_in_the_middle_of_a_restore_keep_their_uploa
 
     monkeypatch.setattr(AdminClient, "begin_anew", after_they_have_joined)
     async with AdminClient(bank.topology, SECRET) as admin:
-        await backup.restore(admin, path, print)
+        await restoring.restore(admin, path, print)
     await wait_for_balances(bank, 93, 107)
 
 

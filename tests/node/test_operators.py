@@ -16,6 +16,8 @@ from random import Random
 import pytest
 
 from bankweb import program
+from consensus.backups import backup, backup_file, restoring
+from consensus.backups.backup_file import BackupError
 from consensus.cli import grow as grow_command
 from consensus.cli import replace as replace_command
 from consensus.cli.common import topology_edit
@@ -25,8 +27,6 @@ from consensus.client.errors import ClientError, OperatorError
 from consensus.client.rollout import RolloutError, rollout
 from consensus.protocol import topology_file
 from consensus.redistribution.mover import AccountMove, BankResetError, Mover
-from consensus.supervisor import backup, backup_file
-from consensus.supervisor.backup_file import BackupError
 from consensus.supervisor.consistent_cut import CutError, take_cut
 from tests.node import cluster
 from tests.node.cluster import SECRET, Bank
@@ -142,7 +142,7 @@ class World:
     async def run(self, command, admin):
         try:
             await getattr(self, command)(admin)
-        except backup.UnconfirmedError:
+        except restoring.UnconfirmedError:
             raise
         except BackupError, CutError, OperatorError, RolloutError:
             return REFUSED
@@ -189,7 +189,7 @@ class World:
         assert saved[MARKED[0]] == saved[MARKED[1]]
 
     async def restore(self, admin):
-        await backup.restore(admin, self.folder / "saved.zip", lambda text: None)
+        await restoring.restore(admin, self.folder / "saved.zip", lambda text: None)
         self.marks, self.moved = SAVED, None
 
     async def reset(self, admin):

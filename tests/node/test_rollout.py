@@ -11,6 +11,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from consensus.backups import backup, restoring
 from consensus.client.admin_client import AdminClient
 from consensus.client.bank import BankClient
 from consensus.client.formation import FormationError, form
@@ -19,7 +20,7 @@ from consensus.protocol.topology import Limits, Topology
 from consensus.protocol.topology_file import with_ports
 from consensus.protocol.topology_hosts import with_new_cluster
 from consensus.redistribution.mover import AccountMove, Mover
-from consensus.supervisor import backup, ports
+from consensus.supervisor import ports
 from consensus.supervisor.consistent_cut import CutError, take_cut
 from tests.node.cluster import SECRET, Bank, topology
 
@@ -120,7 +121,7 @@ async def test_bank_gains_a_cluster_while_it_serves_transfers(tmp_path: Path) ->
             new_cluster.start(4, 5, 6)
             with pytest.raises(FormationError, match="cluster 2 have no data, but the bank exists"):
                 await form(grown_topology, SECRET)
-            await backup.restore(admin, tmp_path / "small.zip", reports.append)
+            await restoring.restore(admin, tmp_path / "small.zip", reports.append)
             assert (await client.transfer(7, 8, 30, deadline_s=WAIT_S)).outcome == "committed"
             assert client.owner_of(7) == 1
     finally:

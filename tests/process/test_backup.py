@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
+from consensus.backups import backup, backup_file, restoring
+from consensus.backups.backup_file import BackupError
 from consensus.client.admin_client import AdminClient
 from consensus.client.bank import BankClient
-from consensus.supervisor import backup, backup_file
-from consensus.supervisor.backup_file import BackupError
 from consensus.supervisor.consistent_cut import take_cut
 from consensus.supervisor.launcher import LocalBank
 from consensus.supervisor.temporary_bank import private_bank
@@ -55,7 +55,7 @@ async def test_backup_under_load_restores_a_consistent_state(bank: LocalBank, tm
         assert (metadata.total, metadata.accounts) == (TOTAL_MONEY, 60)
         assert backup_file.read(backup_path).metadata == metadata
 
-        await backup.restore(admin, backup_path, progress_messages.append)
+        await restoring.restore(admin, backup_path, progress_messages.append)
         cut = await take_cut(topology, admin.ask_one, lambda cluster: cluster.members, accounts=True)
         assert cut.total == TOTAL_MONEY and cut.accounts is not None
         balance_by_account = {row.id: row.balance for row in cut.accounts}
@@ -81,8 +81,8 @@ async def test_restore_needs_a_majority(tmp_path: Path) -> None:
             await backup.save(admin, backup_path, lambda text: None)
             bank.children[3].kill()
             bank.children[2].kill()
-            with pytest.raises(backup.BackupError, match="nodes 2 and 3 cannot take part"):
-                await backup.restore(admin, backup_path, lambda text: None)
+            with pytest.raises(backup_file.BackupError, match="nodes 2 and 3 cannot take part"):
+                await restoring.restore(admin, backup_path, lambda text: None)
             status = await admin.call(1, "status")
             assert (status["incarnation"], status["sealed"]) == (1, "")
 
@@ -95,7 +95,7 @@ async def test_restore_refuses_a_bank_of_another_size_and_a_truncated_file(tmp_p
         await backup.save(admin, backup_path, lambda text: None)
     async with private_bank(larger) as bank, AdminClient(larger, bank.secret) as admin:
         with pytest.raises(BackupError, match="--clusters 1 --accounts 10 --balance 100,"):
-            await backup.restore(admin, backup_path, lambda text: None)
+            await restoring.restore(admin, backup_path, lambda text: None)
         backup_path.write_bytes(backup_path.read_bytes()[:200])
         with pytest.raises(BackupError, match="not a backup"):
-            await backup.restore(admin, backup_path, lambda text: None)
+            await restoring.restore(admin, backup_path, lambda text: None)

@@ -7,10 +7,10 @@ import shutil
 import pytest
 from msgspec.structs import replace
 
+from consensus.backups import backup, restoring
 from consensus.client import BankClient
 from consensus.client.admin_client import AdminClient
 from consensus.protocol import topology_file
-from consensus.supervisor import backup
 from consensus.supervisor.launcher import LocalBank
 from tests.process.small_bank import small_topology
 from tests.waiting import until
@@ -97,6 +97,6 @@ async def test_an_upgrade_with_a_wrong_initial_balance_is_mended(tmp_path, mista
         restart(bank, bank.topology, mistaken)
         await wait_for_all(bank, votes)
         if mistaken == NODES:
-            await backup.restore(admin, tmp_path / "backup.zip", print)
+            await restoring.restore(admin, tmp_path / "backup.zip", print)
         assert (await admin.call(1, "accounts", ids=[1]))["accounts"][0][:2] == [1, 980]
         assert await pay(bank) == 960

@@ -2,6 +2,7 @@
 
 import pytest
 
+from consensus.backups.backup_file import Backup, Contents
 from consensus.core.bank import audit
 from consensus.core.step_io import Cut
 from consensus.protocol.messages.client import Open, Status
@@ -10,7 +11,6 @@ from consensus.protocol.messages.txn import TxAck, TxDecision, TxPrepare, TxReso
 from consensus.protocol.types import TxId
 from consensus.simulation.manual_cluster import Flight
 from consensus.simulation.small_limits import SESSION_LIMIT_NAMES, tightened
-from consensus.supervisor.backup_file import Backup, Contents
 from tests.mutations import cluster, migration, two_phase
 from tests.simulation.stragglers import BALANCE, OTHERS, PAYER, Stragglers
 

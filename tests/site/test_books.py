@@ -21,9 +21,8 @@ from bankweb.ledger import reset
 from bankweb.ledger.models import Bulk, BulkPart, Claim, Database, Referenced, SpentKey, StoredSession
 from bankweb.ledger.paying import scope
 from bankweb.ledger.storage import spent_keys
-from consensus.cli import backup as backup_command
+from consensus.backups import backup_archive, site_books
 from consensus.protocol.types import SCOPED_PREFIX
-from consensus.supervisor import backup_archive, site_books
 from tests.site.fakes import Site, restore_to
 from tests.site.restart import drain_store, kill_site
 from tests.site.test_people import PASSWORD, fast_password_hasher, sign_in_with_password  # noqa: F401
@@ -65,9 +64,12 @@ def backup(site, tmp_path, monkeypatch):
 
         async def restore(self, incarnation=0, **options):
             with backup_archive.opened(self.path) as archive:
-                restoration = site_books.Restoration(Wire(site, **options), archive, len)
-                await restoration.add()
-                await restoration.conclude(incarnation)
+                restoration = site_books.Restoration(Wire(site, **options), len)
+                assert site_books.verify(archive)
+                await restoration.add(archive)
+                await restoration.conclude(archive, incarnation)
+                if restoration.failure:
+                    raise site_books.SiteError
                 return restoration.added_people
 
     return Backup()
@@ -258,27 +260,26 @@ async def test_a_restore_that_breaks_anywhere_can_be_repeated(site, backup, monk
 
 async def test_books_that_were_cut_short_do_not_claim_to_be_complete(site, backup):
     await use_everything(site)
-    with backup_archive.drafted(backup.path) as draft, pytest.raises(site_books.SiteError):
-        await site_books.save(Wire(site, requests_left=3), draft, len)
+    with backup_archive.drafted(backup.path) as draft:
+        assert await site_books.save(Wire(site, requests_left=4), draft, len)
     await lose_the_database(site)
     await backup.restore()
     assert await Claim.objects.aexists() and not await StoredSession.objects.aexists()
 
 
-async def test_a_backup_says_that_the_site_has_lost_keys(site, bank, backup, monkeypatch, tmp_path):
+async def test_a_backup_says_that_the_site_has_lost_keys(site, bank, backup, tmp_path):
     async def gaps():
         with backup_archive.drafted(tmp_path / "later.zip") as draft:
-            return await backup_command._add_books(draft, {"topology": None, "bank": tmp_path})
+            return await site_books.save(Wire(site), draft, len)
 
-    monkeypatch.setattr(backup_command.target_bank, "site", lambda options: Wire(site))
     await pay(site)
     await backup.save()
     await pay(site, key="after the backup")
-    assert await gaps() == []
+    assert await gaps() == ""
     await lose_the_database(site)
     await backup.restore()
-    [gap] = await gaps()
-    assert "lacks keys that the site has lost" in gap and "/lost-keys/" in gap
+    gap = await gaps()
+    assert "the site has lost keys" in gap and "/lost-keys/" in gap
 
 
 async def test_the_commands_hear_of_a_loss_that_an_electing_cluster_knows(site, bank, backup, monkeypatch):
@@ -290,7 +291,7 @@ async def test_the_commands_hear_of_a_loss_that_an_electing_cluster_knows(site, 
     await lose_the_database(site)
     keyed_sessions, asked = bank.keyed_sessions, []
     monkeypatch.setattr(bank, "keyed_sessions", after_an_election)
-    assert await site_books.has_lost_keys(Wire(site))
+    assert await site_books._has_lost_keys(Wire(site))
 
 
 async def test_a_key_that_the_new_site_has_refused_gives_way(site, bank, backup):

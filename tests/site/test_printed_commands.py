@@ -57,9 +57,10 @@ def test_interpreter(tmp_path):
 async def test_backup_hints_at_its_own_bank(tmp_path, monkeypatch, capsys, flag):
     async def save(admin, file, say, **options):
         file.write_bytes(bytes(4_200))
-        return SimpleNamespace(total=1, accounts=1, made_at=""), 1
+        return backup_command.backup.Saved(SimpleNamespace(total=1), 1, file, "")
 
     monkeypatch.setattr(backup_command.target_bank, "connected", lambda *_, **__: contextlib.nullcontext())
+    monkeypatch.setattr(backup_command.target_bank, "site", lambda _: SimpleNamespace(exists=False))
     monkeypatch.setattr(backup_command.backup, "save", save)
     backup_command.add_arguments(parser := argparse.ArgumentParser())
     options = vars(parser.parse_args([str(tmp_path / NAME), flag, NAME]))

@@ -3,15 +3,15 @@
 import re
 from contextlib import nullcontext
 from types import SimpleNamespace
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from msgspec.structs import replace
 
+from consensus.backups import backup_archive, checking, restoring
+from consensus.backups.backup_file import Backup, BackupError
 from consensus.protocol.topology_file import generate
 from consensus.protocol.topology_hosts import with_new_cluster
-from consensus.supervisor import backup, backup_archive, backup_file
-from consensus.supervisor.backup_file import Backup, BackupError
 
 
 def bank(clusters, added=0, accounts=60, balance=10):
@@ -24,12 +24,13 @@ def bank(clusters, added=0, accounts=60, balance=10):
 async def refusal(source, target, monkeypatch):
     ranges = {str(each.id): [each.first_account, each.last_account] for each in source.clusters}
     metadata = Backup("", 0, source.accounts, source.initial_balance, ranges)
-    contents = SimpleNamespace(metadata=metadata, faults=lambda: ["the next check"])
+    checked = SimpleNamespace(contents=SimpleNamespace(metadata=metadata), faults=[], inventories={})
+    fleet = SimpleNamespace(follow=AsyncMock(return_value=target), exclusive=Mock(side_effect=BackupError()))
     monkeypatch.setattr(backup_archive, "opened", lambda path: nullcontext(SimpleNamespace(name=path)))
-    monkeypatch.setattr(backup_file, "contents_of", lambda _: contents)
+    monkeypatch.setattr(checking, "check", lambda *_, **__: checked)
     with pytest.raises(BackupError) as caught:
-        await backup.restore(SimpleNamespace(follow=AsyncMock(return_value=target)), "backup.zip", print)
-    return "" if caught.type is backup.TornError else str(caught.value)
+        await restoring.restore(fleet, "backup.zip", print)
+    return str(caught.value)
 
 
 @pytest.mark.parametrize("source", [bank(2), bank(2, 1), bank(2, 3)], ids=["2", "2+1", "2+3"])

@@ -5,19 +5,17 @@ import contextlib
 import zipfile
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 
+from consensus.backups import chunks, restoring, site_books
+from consensus.backups.restoring import UnconfirmedError
 from consensus.cli import restore
-from consensus.supervisor import site_books
-from consensus.supervisor.backup import UnconfirmedError
 
 
 @pytest.fixture
 def run(tmp_path, monkeypatch):
     """The backup has one chunk, which brings the user ann back, and a damaged history."""
-
-    async def statuses():
-        return {1: {"incarnation": 2}}
 
     async def ask(body=None, incarnation=0, cursor=""):
         if cursor == "lost":
@@ -28,16 +26,17 @@ def run(tmp_path, monkeypatch):
 
     async def run(*flags):
         restore.add_arguments(parser := argparse.ArgumentParser())
-        return await restore._restore(vars(parser.parse_args([str(path), *flags])))
+        return await restore._run(vars(parser.parse_args([str(path), *flags])))
 
     run.are_keys_lost = False
     path, bodies = tmp_path / "backup.zip", []
     with zipfile.ZipFile(path, "w") as archive:
-        for member in (site_books.HEAD_MEMBER, site_books.CHUNKS_MEMBER, site_books.END_MEMBER):
-            archive.writestr(member, "{}")
+        archive.writestr(site_books.HEAD_MEMBER, msgspec.json.encode(chunks.Head(1, "", [], [])))
+        archive.writestr(site_books.CHUNKS_MEMBER, msgspec.json.encode(chunks.Keys([])))
+        archive.writestr(site_books.END_MEMBER, msgspec.json.encode(chunks.End([])))
         archive.writestr("history/1/1-9", "intact")
     path.write_bytes(path.read_bytes().replace(b"intact", b"broken"))
-    admin = SimpleNamespace(exclusive=contextlib.nullcontext, statuses=statuses)
+    admin = SimpleNamespace(exclusive=lambda title: contextlib.nullcontext(2))
     monkeypatch.setattr(restore.target_bank, "connected", lambda *_, **__: contextlib.nullcontext(admin))
     monkeypatch.setattr(restore.target_bank, "site", lambda options: SimpleNamespace(exists=True, ask=ask))
     return run
@@ -49,11 +48,11 @@ async def test_the_keys_can_be_added_although_the_history_is_damaged(run, capsys
 
 
 async def test_a_restore_that_fails_lists_the_users_whom_a_repeat_will_not_add(run, monkeypatch, capsys):
-    async def fail(*_, before_upload, **__):
-        await before_upload()
+    async def fail(admin, path, report, books, **_):
+        await restoring.restore_only_keys(admin, path, books)
         raise UnconfirmedError("the restore is not confirmed")
 
-    monkeypatch.setattr(restore.backup, "restore", fail)
+    monkeypatch.setattr(restore.restoring, "restore", fail)
     assert await run() == restore.EXIT_UNCONFIRMED
     assert ": ann\n" in capsys.readouterr().out
 
@@ -61,11 +60,11 @@ async def test_a_restore_that_fails_lists_the_users_whom_a_repeat_will_not_add(r
 @pytest.mark.parametrize("are_keys_lost", [False, True])
 @pytest.mark.parametrize("flags", [(), ("--only-keys",)])
 async def test_a_restore_says_that_keys_are_still_missing(run, monkeypatch, capsys, flags, are_keys_lost):
-    async def succeed(*_, before_upload, **__):
-        await before_upload()
+    async def succeed(admin, path, report, books, **_):
+        await restoring.restore_only_keys(admin, path, books)
         return SimpleNamespace(made_at="Monday", total=10)
 
-    monkeypatch.setattr(restore.backup, "restore", succeed)
+    monkeypatch.setattr(restore.restoring, "restore", succeed)
     run.are_keys_lost = are_keys_lost
     assert await run(*flags) == (1 if flags and are_keys_lost else 0)
     said = capsys.readouterr().err

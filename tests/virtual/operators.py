@@ -5,15 +5,16 @@ import copy
 import time
 from contextlib import contextmanager
 from functools import partial
+from types import SimpleNamespace
 
+from consensus.backups import backup, backup_archive, backup_file, backup_history, restoring
+from consensus.backups.backup_file import BackupError
 from consensus.client.errors import OperatorError
 from consensus.client.results import UNKNOWN
 from consensus.client.sealing import Sealing
 from consensus.history.holdings import Span, without
 from consensus.protocol.seals import is_void
 from consensus.redistribution.mover import AccountMove, BankResetError, Mover
-from consensus.supervisor import backup, backup_archive, backup_file, backup_history
-from consensus.supervisor.backup_file import BackupError
 from consensus.supervisor.consistent_cut import CutError, take_cut
 from consensus.verification.checker.history import AUDIT, BACKUP
 from tests.virtual.bank import until
@@ -52,7 +53,7 @@ class Operators:
             yield
         except (BackupError, OperatorError, CutError, TimeoutError, ConnectionError) as error:
             has_majorities = self._world.plan.faults == ("lag",) and name in ("audit", "backup")
-            if not self._world.plan.faults or has_majorities or isinstance(error, backup.TornError):
+            if not self._world.plan.faults or has_majorities or isinstance(error, backup_file.TornError):
                 raise
             name += " failed"
         self._world.seen[name] += 1
@@ -187,7 +188,7 @@ class Operators:
                 with self._may_fail_under_faults("reset" if saved is RESET else "restore"):
                     if saved is RESET:
                         return await admin.reset()
-                    return await backup.restore(admin, saved, report=lambda line: None)
+                    return await restoring.restore(admin, saved, report=lambda line: None)
 
     async def free_sealed_nodes(self):
         """As the site does. A node that has missed the withdrawal of a seal follows no lower number."""
@@ -214,3 +215,8 @@ class Operators:
         for seal in filter(None, (each.seal(id) for each in standings.values())):
             for cluster in self._topology.clusters:
                 assert not is_void(seal, cluster.members, standings), f"cluster {cluster.id} is not stopped"
+
+
+def before_upload(step):
+    """Stands in for a restore's ``books``, to run ``step`` between its checks and its upload."""
+    return SimpleNamespace(add=lambda archive: step(), conclude=lambda *_: asyncio.sleep(0))

@@ -5,9 +5,9 @@ import asyncio
 import numpy as np
 import pytest
 
+from consensus.backups import backup, restoring
 from consensus.client import BulkResult, IncompleteError, bulk_call
 from consensus.client.bulks import decode_progress, encode_progress
-from consensus.supervisor import backup
 from tests.process.load import SETTLE_S
 from tests.process.test_bulks import Books
 from tests.virtual.bank import Setup, on_virtual_bank, until
@@ -143,7 +143,7 @@ async def test_callers_that_share_turns_learn_what_a_restore_has_left(bank, tmp_
             await pay()
             await backup.save(admin, tmp_path / "bank.zip", print)
             await pay()
-            await backup.restore(admin, tmp_path / "bank.zip", print)
+            await restoring.restore(admin, tmp_path / "bank.zip", print)
         seen = set()
         for columns, result in calls:
             statuses = (await client.resolve_many(result.progress, deadline_s=SETTLE_S)).statuses

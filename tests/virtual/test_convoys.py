@@ -2,7 +2,7 @@
 
 import asyncio
 
-from consensus.supervisor import backup, backup_file
+from consensus.backups import backup, backup_file, restoring
 from consensus.supervisor.consistent_cut import take_cut
 from tests.virtual.bank import Setup, on_virtual_bank, until
 
@@ -39,7 +39,7 @@ async def test_a_restored_convoy_ends_and_its_members_can_be_resolved(bank, tmp_
         paying = await start_convoy(bank, client)
         await backup.save(admin, tmp_path / "bank.zip", print)
         results, incarnation = await paying, client.incarnation
-        await backup.restore(admin, tmp_path / "bank.zip", print)
+        await restoring.restore(admin, tmp_path / "bank.zip", print)
     await bank.healthy()
     origin = state_of(bank, 1).origin
     assert [origin.holds(str(each.id), incarnation, 10**6) for each in results] == [False] * 3

@@ -13,10 +13,10 @@ from unittest import mock
 import pytest
 from msgspec.structs import replace
 
+from consensus.backups import backup, backup_file, restoring
 from consensus.client.errors import ClientError
 from consensus.storage import label
 from consensus.storage.files import Files
-from consensus.supervisor import backup, backup_file
 from tests.mutations import disks, restarts
 from tests.virtual.bank import Setup, on_virtual_bank, until
 
@@ -197,7 +197,7 @@ async def test_an_abort_stays_one_in_a_backup_that_has_it_undecided(bank):
         await backup.save(admin, path, lambda line: None)
         assert backup_file.read(path).states[1].cross.prepared and (await paying).outcome == "aborted"
         await asyncio.sleep(3)
-        await backup.restore(admin, path, lambda line: None)
+        await restoring.restore(admin, path, lambda line: None)
     await asyncio.sleep(2)
     assert await balances(bank, 1, 8) == {1: 100, 8: 100}, "an abort has paid"
     async with bank.client() as client:

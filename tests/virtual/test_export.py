@@ -6,11 +6,11 @@ from datetime import datetime
 
 import pytest
 
+from consensus.backups import backup, restoring
 from consensus.cli import history as history_command
 from consensus.client.errors import HistoryError, OperatorError
 from consensus.client.history_export import HEADER, LINES_MAX, Export
 from consensus.node import history as node_history
-from consensus.supervisor import backup
 from tests.virtual.bank import Setup, on_virtual_bank
 
 SMALL = {"consensus.node.notes:BLOCK_ROWS": 2, "consensus.client.history_export:SILENCE_MAX_S": 4}
@@ -140,7 +140,7 @@ async def test_a_restore_without_history_is_named_with_the_time_of_the_next_tran
     await pay(bank)
     async with bank.admin() as admin:
         await backup.save(admin, bank.folder / "backup", lambda _: None, history=False)
-        await backup.restore(admin, bank.folder / "backup", lambda _: None)
+        await restoring.restore(admin, bank.folder / "backup", lambda _: None)
     await pay(bank, [(1, 2, 9)])
     [row], gaps = await export(bank)
     assert [(gap.cluster, gap.cause, gap.after, gap.before) for gap in gaps] == [

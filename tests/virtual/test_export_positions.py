@@ -5,13 +5,13 @@ import shutil
 
 import pytest
 
+from consensus.backups import backup, restoring
 from consensus.client.errors import OperatorError
 from consensus.client.history import Replicas
 from consensus.client.history_export import Export
 from consensus.client.history_position import Bookmark, Position
 from consensus.redistribution.mover import AccountMove, Mover
 from consensus.storage.history_room import Room
-from consensus.supervisor import backup
 from tests.virtual.bank import Setup, on_virtual_bank
 from tests.virtual.exports import STEPS, Archive, Killed
 from tests.virtual.test_export import PAYMENTS, SMALL, TWO, kill, pay
@@ -161,7 +161,7 @@ async def test_after_a_reset_or_a_restore_without_history_the_export_says_so_onc
     first = await archive.add()
     async with bank.admin() as admin:
         await backup.save(admin, bank.folder / "backup", lambda _: None, history=False)
-        await (admin.reset() if how == "reset" else backup.restore(admin, bank.folder / "backup", len))
+        await (admin.reset() if how == "reset" else restoring.restore(admin, bank.folder / "backup", len))
     await pay(bank, [(1, 2, 9)])
     piece = await archive.add()
     assert piece.began_anew and piece.incarnation > first.incarnation

@@ -10,6 +10,7 @@ from unittest import mock
 import msgspec
 import pytest
 
+from consensus.backups import backup_file, folding, restoring
 from consensus.client import formation
 from consensus.client.bank import BankClient
 from consensus.client.bulks import decode_progress
@@ -22,10 +23,10 @@ from consensus.protocol import topology_file
 from consensus.protocol.messages.entries import LastActivate
 from consensus.protocol.topology_hosts import with_new_cluster
 from consensus.redistribution.mover import AccountMove, Mover
-from consensus.supervisor import backup, backup_file, folding
 from consensus.supervisor.consistent_cut import take_cut
 from tests.virtual.bank import Setup, on_virtual_bank, until
 from tests.virtual.exports import Archive
+from tests.virtual.operators import before_upload
 from tests.virtual.test_export import export, kill, pay, payments_in
 from tests.virtual.test_history_backups import IN_PIECES, named, restore, save
 from tests.virtual.test_openings_restored import opened
@@ -499,5 +500,7 @@ async def test_a_restore_gives_up_if_a_cluster_retires_during_its_upload(bank):
     before = await audited(bank)
     async with bank.admin() as admin:
         with pytest.raises(backup_file.BackupError, match="nothing was changed"):
-            await backup.restore(admin, bank.folder / "backup", len, before_upload=lambda: retire(bank, 1, 2))
+            await restoring.restore(
+                admin, bank.folder / "backup", len, books=before_upload(lambda: retire(bank, 1, 2))
+            )
     assert await audited(bank) == before

@@ -10,11 +10,11 @@ from functools import partial
 import pytest
 from msgspec import structs
 
+from consensus.backups import backup, backup_archive, backup_file, backup_history, restoring
+from consensus.backups.backup_file import BackupError
 from consensus.client.errors import OperatorError
 from consensus.client.history import Replicas
 from consensus.core.bank import origin
-from consensus.supervisor import backup, backup_archive, backup_file, backup_history
-from consensus.supervisor.backup_file import BackupError
 from tests.virtual.bank import Setup, on_virtual_bank, run, until
 from tests.virtual.disk import Disk
 from tests.virtual.exports import Archive
@@ -26,8 +26,8 @@ from tests.virtual.test_export_positions import TO_AND_FRO, payments_of
 from tests.virtual.test_history_periods import a_moment
 
 IN_PIECES = SMALL | {
-    "consensus.supervisor.backup_history:PART_BYTES": 1_000,
-    "consensus.supervisor.backup_history:CHUNK_BYTES": 700,
+    "consensus.backups.backup_history:PART_BYTES": 1_000,
+    "consensus.backups.backup_history:CHUNK_BYTES": 700,
 }
 TWO = Setup(clusters=2, accounts=20, constants=IN_PIECES, limits={"checkpoint_slots": 10})
 PAIR = replace(TWO, nodes=1)
@@ -42,7 +42,7 @@ async def save(bank, name="backup", report=len, **options):
 
 async def restore(bank, name="backup", report=len, **options):
     async with bank.admin() as admin:
-        await backup.restore(admin, bank.folder / name, report, **options)
+        await restoring.restore(admin, bank.folder / name, report, **options)
 
 
 async def statements(bank, *moments):
@@ -253,15 +253,15 @@ async def is_killed_during_restore(victim, count, bank):
     async def attempt():
         async with bank.admin() as admin:
             admin.call = partial(call_or_die, admin.call)
-            await backup.restore(admin, bank.folder / "backup", len)
+            await restoring.restore(admin, bank.folder / "backup", len)
 
     await pay(bank, PAYMENTS[:8])
     await save(bank)
     await pay(bank, [(1, 2, 9)])
     counter, process = itertools.count(1), bank.process("restore")
-    restoring = process.spawn(attempt())
-    await until(lambda: process.is_dead or restoring.done(), every_s=0.01, timeout_s=100)
-    if restoring.done() and (error := restoring.exception()):
+    attempting = process.spawn(attempt())
+    await until(lambda: process.is_dead or attempting.done(), every_s=0.01, timeout_s=100)
+    if attempting.done() and (error := attempting.exception()):
         assert isinstance(error, BackupError | OperatorError | ConnectionError | TimeoutError)
     await asyncio.sleep(1)
     if not any(node.folder.seals for node in bank.nodes.values()):

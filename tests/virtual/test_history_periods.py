@@ -9,12 +9,12 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
+from consensus.backups import backup, restoring
 from consensus.client import HistoryError, ReadError
 from consensus.client.statement import Cursor
 from consensus.history.blocks import checked, seal
 from consensus.history.times import Times
 from consensus.node.history import History
-from consensus.supervisor import backup
 from tests.virtual.bank import Setup, on_virtual_bank, until
 from tests.virtual.periods import drop_oldest, now
 from tests.virtual.statements import filled
@@ -44,7 +44,7 @@ def ends_of(page):
 async def restore_without_history(bank, client):
     async with bank.admin() as admin:
         await backup.save(admin, bank.folder / "backup", report=lambda line: None, history=False)
-        await backup.restore(admin, bank.folder / "backup", report=lambda line: None)
+        await restoring.restore(admin, bank.folder / "backup", report=lambda line: None)
     await bank.healthy()
     await client.wait_for_incarnation(bank.nodes[1].incarnation)
 

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from consensus.supervisor import backup, backup_file
+from consensus.backups import backup, backup_file
 from consensus.supervisor.consistent_cut import take_cut
 from tests.resets import reset_with
 from tests.virtual.bank import on_virtual_bank, until

@@ -8,11 +8,11 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
+from consensus.backups import backup_file, folding, restoring
 from consensus.client.admin_client import leaders_in
 from consensus.client.errors import OperatorError
 from consensus.client.sealing import Sealing
 from consensus.core.replica.replica import STARTUP_GRACE_US
-from consensus.supervisor import backup, backup_file, folding
 from tests.resets import reset_with
 from tests.sweeps import sweep
 from tests.virtual.bank import Setup, on_virtual_bank, until
@@ -66,7 +66,7 @@ async def test_a_replacement_does_not_vote_beside_the_old_node_after(bank, is_re
         sealing = Sealing(bank.topology, admin.call, "A command")
         if is_restore:
             state = folding.first_states(backup_file.read(bank.folder / "backup"), bank.topology)[1]
-            await backup._upload_state(admin, state, sealing.id, sealing.nodes)
+            await restoring._upload_state(admin, state, sealing.id, sealing.nodes)
         await sealing.begin(await sealing.ask(), 2, has_upload=is_restore)
     bank.network.reset(3)
     assert [node.life_of(3) for node in bank.nodes.values()] == [1] * 3, "the old node would count"

@@ -6,9 +6,9 @@ from unittest import mock
 
 import pytest
 
+from consensus.backups.restoring import UnconfirmedError as UnconfirmedRestoreError
 from consensus.client.sealing import Sealing, UnconfirmedError
 from consensus.protocol.seals import Seal
-from consensus.supervisor.backup import UnconfirmedError as UnconfirmedRestoreError
 from tests.virtual.bank import on_virtual_bank, until
 from tests.virtual.test_cluster_list import add
 from tests.virtual.test_heirs import add_cluster, retire, switch_off

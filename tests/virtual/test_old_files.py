@@ -6,9 +6,9 @@ from unittest import mock
 import pytest
 from msgspec.structs import replace
 
+from consensus.backups import restoring
 from consensus.client import formation
 from consensus.client.admin_client import AdminClient
-from consensus.supervisor import backup
 from tests.virtual.bank import on_virtual_bank
 from tests.virtual.test_cluster_list import start_with
 from tests.virtual.test_heirs import add_cluster, retire
@@ -37,7 +37,7 @@ async def test_one_node_with_its_disk_keeps_a_retired_cluster_from_serving_again
     async with AdminClient(FIRST, bank.secret) as admin:
         assert await admin.reset() == 2
     async with AdminClient(FIRST, bank.secret) as admin:
-        await backup.restore(admin, bank.folder / "backup", len)
+        await restoring.restore(admin, bank.folder / "backup", len)
     assert [node.me for node in bank.nodes.values() if node.incarnation > 1] == [4]
     assert await balances(bank) == SAVED
 

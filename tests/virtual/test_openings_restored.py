@@ -6,13 +6,14 @@ from unittest import mock
 
 import pytest
 
+from consensus.backups import backup, backup_file, backup_history, restoring
+from consensus.backups.backup_file import BackupError
 from consensus.client import bulk_call
 from consensus.client.errors import UnknownAccountError
 from consensus.redistribution import retiring
-from consensus.supervisor import backup, backup_file, backup_history
 from consensus.supervisor.audit import audit
-from consensus.supervisor.backup_file import BackupError
 from tests.virtual.bank import Setup, on_virtual_bank, until
+from tests.virtual.operators import before_upload
 from tests.virtual.test_openings import SINGLES, N, move, opened
 
 
@@ -24,7 +25,7 @@ async def save(bank):
 async def restore(bank, **options):
     lines = []
     async with bank.admin() as admin:
-        await backup.restore(admin, bank.folder / "backup", lines.append, **options)
+        await restoring.restore(admin, bank.folder / "backup", lines.append, **options)
     return " ".join(lines)
 
 
@@ -85,7 +86,7 @@ async def test_a_program_that_opens_accounts_all_through_a_restore_gets_no_id_tw
     async with bank.client() as client, asyncio.TaskGroup() as tasks:
         signing_up = tasks.create_task(sign_up(client))
         await until(lambda: ids)
-        await restore(bank, before_upload=partial(asyncio.sleep, 0.1))
+        await restore(bank, books=before_upload(partial(asyncio.sleep, 0.1)))
         count = len(ids)
         await until(lambda: len(ids) > count + 3, every_s=0.01)
         signing_up.cancel()

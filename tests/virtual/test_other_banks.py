@@ -2,15 +2,16 @@
 
 import asyncio
 from dataclasses import replace
+from functools import partial
 
 import msgspec
 import pytest
 
+from consensus.backups import backup, restoring
 from consensus.client.bulks import decode_progress, encode_progress
 from consensus.client.formation import form
 from consensus.protocol import topology_file
 from consensus.protocol.topology_hosts import with_new_cluster
-from consensus.supervisor import backup
 from tests.virtual.bank import Setup, on_virtual_bank, until
 
 SETUP = Setup(clusters=2, nodes=1, accounts=20, constants={"consensus.client.bulk_call:BULK_MAX": 2})
@@ -89,7 +90,7 @@ async def test_a_bank_that_was_restored_from_the_first_knows_what_it_holds(bank,
     if is_saved:
         await operate(bank, backup.save)
     await form_anew(bank)
-    await operate(bank, backup.restore)
+    await operate(bank, restoring.restore)
     result, paid = await resume(bank, progress)
     assert paid == [is_saved, is_saved, 0, 0]
     assert (result.reason, result.statuses) == (
@@ -110,7 +111,7 @@ async def test_the_backup_of_a_stranger_holds_no_transfer_of_the_call(bank, is_s
     progress = await pay_half(bank)
     if not is_same_bank:
         await form_anew(bank)
-    await operate(bank, backup.restore)
+    await operate(bank, partial(restoring.restore, overwrite=True))
     result, paid = await resume(bank, progress)
     assert (result.statuses, paid) == ([status] * 4, [0] * 4)
 

@@ -7,9 +7,9 @@ from functools import partial
 
 import pytest
 
+from consensus.backups import backup, restoring
+from consensus.backups.backup_file import BackupError
 from consensus.client.errors import OperatorError
-from consensus.supervisor import backup
-from consensus.supervisor.backup_file import BackupError
 from tests.sweeps import sweep
 from tests.virtual.bank import Setup, run, until
 from tests.virtual.recoveries import checking_recoveries
@@ -51,7 +51,7 @@ async def reset(bank, saved):
 
 
 async def restore(bank, saved):
-    await until_done(bank, lambda admin: backup.restore(admin, saved, report=lambda line: None))
+    await until_done(bank, lambda admin: restoring.restore(admin, saved, report=lambda line: None))
     return 5
 
 

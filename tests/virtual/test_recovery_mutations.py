@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from consensus.backups.backup_file import BackupError
 from consensus.storage.errors import FolderOutdated
-from consensus.supervisor.backup_file import BackupError
 from tests.core.paxos import test_catchup, test_learner
 from tests.core.replica import test_lives, test_primary_order, test_recovery, test_transfer
 from tests.mutations import recovery, seals

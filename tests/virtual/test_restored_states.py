@@ -5,11 +5,11 @@ from dataclasses import replace
 
 import pytest
 
+from consensus.backups import backup_file
 from consensus.client.bulks import decode_progress
 from consensus.protocol.messages.entries import EvictSessions, OpenSession
 from consensus.redistribution import retiring
 from consensus.redistribution.plans import Placement
-from consensus.supervisor import backup_file
 from consensus.supervisor.consistent_cut import CutError, take_cut
 from tests.virtual.bank import Setup, on_virtual_bank, until
 from tests.virtual.test_export import export, pay, payments_in

@@ -9,9 +9,9 @@ from itertools import product
 import pytest
 from msgspec.structs import replace as replace_fields
 
+from consensus.backups import backup, backup_file, restoring
 from consensus.client import formation
 from consensus.client.admin_client import AdminClient
-from consensus.supervisor import backup
 from tests.sweeps import sweep
 from tests.virtual.bank import Setup, on_virtual_bank, until
 from tests.virtual.loop import current_process
@@ -40,7 +40,7 @@ async def restore(bank, before_reset=None):
             return await super().begin_anew(sealing, timeout_s, **options)
 
     async with Interrupted(bank.topology, bank.secret) as admin:
-        await backup.restore(admin, bank.folder / "backup", quiet)
+        await restoring.restore(admin, bank.folder / "backup", quiet)
 
 
 async def lose_disk(bank, *nodes, bootstrap=False):
@@ -103,7 +103,9 @@ def test_a_cluster_whose_majority_lacks_the_state_serves_nobody_until_the_next_r
     async def main(bank):
         await save(bank)
         async with nobody_votes_with_initial_balances(bank):
-            with pytest.raises(backup.BackupError, match=r"nothing was changed.*lacks the uploaded state"):
+            with pytest.raises(
+                backup_file.BackupError, match=r"nothing was changed.*lacks the uploaded state"
+            ):
                 await restore(bank, lambda *_: lose_disk(bank, *losers))
             async with bank.client() as client:
                 for _ in range(3):  # they take turns among the nodes

@@ -8,6 +8,7 @@ from unittest import mock
 import msgspec
 import pytest
 
+from consensus.backups import backup, backup_file, restoring
 from consensus.client import formation
 from consensus.client.admin_client import AdminClient
 from consensus.client.errors import ClientError, OperatorError
@@ -16,7 +17,6 @@ from consensus.node.health_file import readiness
 from consensus.protocol.types import BALLOT_NONE
 from consensus.storage.errors import WrongFolder
 from consensus.storage.folder import NodeFolder
-from consensus.supervisor import backup
 from tests.resets import reset_with
 from tests.virtual.bank import Setup, on_virtual_bank, until
 from tests.virtual.test_restores import INITIAL, SAVED, THREE, TWO_SINGLES, balances, lose_disk, restore, save
@@ -71,7 +71,7 @@ async def begin_a_restore_only_at_node_3(bank):
     await save(bank)
     others = [node for node in bank.nodes if node != 3]
     part(bank, [3], others, 1)
-    with losing("begin", others), pytest.raises(backup.UnconfirmedError):
+    with losing("begin", others), pytest.raises(restoring.UnconfirmedError):
         await restore(bank)
     assert bank.nodes[3].incarnation == 2
     bank.kill(3)
@@ -112,9 +112,12 @@ async def test_an_interrupted_restore_erases_nothing_that_was_acknowledged_after
 @on_virtual_bank(THREE)
 async def test_the_late_commands_of_a_restore_do_nothing_after_a_reset(bank):
     await save(bank)
-    with losing("seal", bank.nodes) as seals, pytest.raises(backup.BackupError, match="nothing was changed"):
+    with (
+        losing("seal", bank.nodes) as seals,
+        pytest.raises(backup_file.BackupError, match="nothing was changed"),
+    ):
         await restore(bank)
-    with losing("begin", bank.nodes) as begins, pytest.raises(backup.UnconfirmedError):
+    with losing("begin", bank.nodes) as begins, pytest.raises(restoring.UnconfirmedError):
         await restore(bank)
     await reset(bank)
     assert await pays(bank)
@@ -145,7 +148,7 @@ async def test_a_node_that_has_lost_its_seal_and_upload_does_not_vote_with_the_i
     async with bank.admin() as admin:
         await backup.save(admin, bank.folder / "backup", lambda line: None)
     part(bank, [1, 2, 3], [4, 5, 6], 3)
-    with losing("begin", (1, 2, 3)), pytest.raises(backup.UnconfirmedError):
+    with losing("begin", (1, 2, 3)), pytest.raises(restoring.UnconfirmedError):
         await restore(bank)
     await lose_disk(bank, 1)
     await asyncio.sleep(5)
@@ -194,7 +197,7 @@ async def test_a_late_seal_does_not_let_a_node_vote_again_that_has_lost_its_disk
 @on_virtual_bank(THREE)
 async def test_a_withdrawn_seal_leaves_an_earlier_one_and_its_upload(bank):
     await begin_a_restore_only_at_node_3(bank)
-    with losing("seal", [2]), pytest.raises(backup.BackupError, match="nodes 2 and 3 cannot take part"):
+    with losing("seal", [2]), pytest.raises(backup_file.BackupError, match="nodes 2 and 3 cannot take part"):
         await restore(bank)
     assert not await pays(bank)
     bank.start(3)
@@ -309,7 +312,7 @@ async def test_a_reset_makes_no_voter_of_an_empty_node_with_another_topology(ban
 async def test_a_restore_makes_no_voter_of_an_empty_node_with_another_topology(bank):
     await save(bank)
     await start_empty_and_richer(bank, 1)
-    with pytest.raises(backup.BackupError, match="node 1 started with another topology"):
+    with pytest.raises(backup_file.BackupError, match="node 1 started with another topology"):
         await restore(bank)
     assert await balances(bank) == SAVED
 

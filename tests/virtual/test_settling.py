@@ -5,11 +5,11 @@ from dataclasses import replace
 
 import pytest
 
+from consensus.backups import backup, restoring
 from consensus.client.cluster_channel import ClusterChannel
 from consensus.client.settling import FEW
 from consensus.core.replica.admission import Admission
 from consensus.core.step_io import Move
-from consensus.supervisor import backup
 from tests.virtual.bank import Setup, on_virtual_bank, until
 from tests.virtual.test_moved_sessions import move, state_of, step
 
@@ -219,7 +219,7 @@ async def test_a_restored_bank_is_not_told_what_was_settled_before(bank):
             patch.setattr(Admission, "_settle", lambda *_: None)
             client.drop_tx_id(guard)
             await asyncio.sleep(1)
-            await backup.restore(admin, bank.folder / "bank.zip", print)
+            await restoring.restore(admin, bank.folder / "bank.zip", print)
         assert await held_later(bank) == SPAN - 1
 
 

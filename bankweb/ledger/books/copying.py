@@ -10,7 +10,6 @@ from typing import Any, Final
 
 from django.db.models import QuerySet
 
-from bankweb.ledger.books import chunks
 from bankweb.ledger.models import (
     Batch,
     Bulk,
@@ -24,6 +23,7 @@ from bankweb.ledger.models import (
     SpentKey,
     StoredSession,
 )
+from consensus.backups import chunks
 
 ROWS_MAX: Final = 1_000
 HASHES_MAX: Final = 5_000

@@ -19,7 +19,7 @@ from django.db.models import Max, QuerySet
 from msgspec.structs import asdict
 
 from bankweb.identity import action_log
-from bankweb.ledger.books import chunks, owners
+from bankweb.ledger.books import owners
 from bankweb.ledger.books.owners import Owners
 from bankweb.ledger.files import bulks
 from bankweb.ledger.files.bulk_statuses import INTERRUPTED, saved_codes
@@ -40,9 +40,10 @@ from bankweb.ledger.models import (
 )
 from bankweb.ledger.storage import key_rows, outcome_rows, records, references, spent_keys, stored_sessions
 from bankweb.ledger.storage.references import Announcement
+from consensus.backups import chunks
+from consensus.backups.site_books import Merged
 from consensus.client.results import UNKNOWN
 from consensus.protocol.messages.bulk import NOT_RUN
-from consensus.supervisor.site_books import Merged
 
 _NO_IDS: Final = "[]"
 

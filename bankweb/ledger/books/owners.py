@@ -20,9 +20,9 @@ from django.db import connection
 
 from bankweb.identity.request_keys import USER_MARK
 from bankweb.identity.sign_in import people
-from bankweb.ledger.books import chunks
 from bankweb.ledger.models import Database, FormerOwner
 from bankweb.ledger.storage import spent_keys
+from consensus.backups import chunks
 
 _SKIP_IDS_UP_TO: Final = """
     SELECT setval(name, greatest(%s, nextval(name))) FROM pg_get_serial_sequence('auth_user', 'id') name

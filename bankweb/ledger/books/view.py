@@ -1,7 +1,7 @@
 """``/books/``: where ``backup`` fetches the site's keys and payment records, and ``restore`` returns them.
 
 These commands have no API token of the site. They authenticate with the bank's secret, as a node does. Their
-side of the exchange is in :mod:`consensus.supervisor.site_books`.
+side of the exchange is in :mod:`consensus.backups.site_books`.
 """
 
 import asyncio
@@ -16,14 +16,15 @@ from django.views.decorators.csrf import csrf_exempt
 
 from bankweb.authorization import has_bank_secret
 from bankweb.database_errors import describe_database_error
-from bankweb.ledger.books import chunks, copying, merging, owners
+from bankweb.ledger.books import copying, merging, owners
 from bankweb.ledger.gateway import gateway
 from bankweb.ledger.lookup import undone
 from bankweb.ledger.paying import lost_keys, resolver, scope
 from bankweb.orchestration.bank import topology
 from bankweb.rest.problems import Problem
 from bankweb.store import StoreError, read, writer
-from consensus.supervisor.site_books import NEXT_HEADER
+from consensus.backups import chunks
+from consensus.backups.site_books import NEXT_HEADER
 
 ELECTION_WAIT_S: Final = 5.0
 

@@ -10,6 +10,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from typing import Any
 
+from consensus.backups.site_books import Site
 from consensus.cli.common.command import UsageError
 from consensus.client.admin_client import AdminClient
 from consensus.net.secret import shared_secret
@@ -18,7 +19,6 @@ from consensus.protocol.topology import Topology
 from consensus.protocol.topology_hosts import SEPARATE_NODES_VARIABLE
 from consensus.supervisor.experiment_lock import claimed
 from consensus.supervisor.folder import DataFolder, require_running
-from consensus.supervisor.site_books import Site
 from consensus.supervisor.temporary_bank import to_stderr
 
 

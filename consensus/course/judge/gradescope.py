@@ -16,7 +16,6 @@ def write_results(path: Path, judged: Judged) -> None:
     if path.exists() and not path.is_file():  # such as /dev/stdout
         path.write_bytes(data)
         return
-    path = path.resolve()
     with replacing(path, path.with_name(f".{path.name}.new")) as draft:
         draft.write_bytes(data)
 

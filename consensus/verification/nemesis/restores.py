@@ -13,11 +13,11 @@ from pathlib import Path
 from random import Random
 from typing import Any, Final, NamedTuple
 
+from consensus.backups import backup, restoring
 from consensus.client.admin_client import AdminClient
 from consensus.client.bank import BankClient
 from consensus.client.results import COMMITTED, RESET, UNKNOWN
 from consensus.protocol.types import AccountId
-from consensus.supervisor import backup
 from consensus.verification.checker.verdict import Anomaly
 from consensus.verification.nemesis.payers import (
     BATCH_PATH,
@@ -109,7 +109,7 @@ class Books:
                 await asyncio.sleep(LOAD_S)
                 await backup.save(admin, saved.path, report=lambda _: None)
             await asyncio.sleep(LOAD_S)
-            await backup.restore(admin, saved.path, report=lambda _: None)
+            await restoring.restore(admin, saved.path, report=lambda _: None)
             stop.set()
 
     async def _pay(self, path: str, stop: asyncio.Event) -> None:

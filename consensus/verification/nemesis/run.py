@@ -18,13 +18,13 @@ from pathlib import Path
 from random import Random
 from typing import Any, Final
 
+from consensus.backups import backup, backup_file
+from consensus.backups.backup_file import BackupError
 from consensus.client.admin_client import AdminClient
 from consensus.client.bank import BankClient
 from consensus.client.errors import OperatorError
 from consensus.core.migration.source import ACCOUNTS_MAX
 from consensus.protocol.types import AccountId, NodeId
-from consensus.supervisor import backup, backup_file
-from consensus.supervisor.backup_file import BackupError
 from consensus.supervisor.consistent_cut import CutError, take_cut
 from consensus.supervisor.launcher import LocalBank
 from consensus.verification.checker.backups import TORN
@@ -346,7 +346,7 @@ class _Run:
             try:
                 await backup.save(admin, path, report=lambda text: None, history=False)
             except (BackupError, CutError, OperatorError, TimeoutError, ConnectionError) as error:
-                reason = TORN if isinstance(error, backup.TornError) else str(error)
+                reason = TORN if isinstance(error, backup_file.TornError) else str(error)
                 recorder.events.append(
                     Event(name, "fail", "backup", name, time.monotonic_ns(), reason=reason)
                 )

@@ -14,13 +14,14 @@ from typing import Any
 import requests
 from msgspec.structs import replace
 
+from consensus.backups import backup, restoring
 from consensus.cli.replace import with_node_replaced
 from consensus.client import connect, formation
 from consensus.client.admin_client import AdminClient
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Node, Topology
 from consensus.protocol.topology_hosts import with_new_cluster
-from consensus.supervisor import backup, ports
+from consensus.supervisor import ports
 from consensus.supervisor.launcher import LocalBank
 from consensus.verification.nemesis.site import HOST, SiteProcess
 from tests.process import scaleout
@@ -151,7 +152,7 @@ class World:
     async def restore(self, index: int = -1) -> None:
         self.restores += 1
         async with self.admin() as admin:
-            await backup.restore(admin, self.backups[index], report=lambda _: None)
+            await restoring.restore(admin, self.backups[index], report=lambda _: None)
 
     async def reset(self) -> None:
         self.restores += 1

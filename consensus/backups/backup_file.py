@@ -7,20 +7,21 @@ write, names the cut at which the states were taken. ``backup_history.py`` descr
 
 from collections import Counter
 from collections.abc import Iterable, Mapping
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import Final, NamedTuple
 
 import msgspec
 
+from consensus.backups.backup_archive import Archive, Draft, opened
+from consensus.backups.backup_archive import BackupError as BackupError
 from consensus.client.errors import OperatorError
 from consensus.core.bank import audit
 from consensus.core.bank.state import BankState
 from consensus.core.replica.transfer import CHUNK_STREAM_BYTES, StateReader
 from consensus.protocol.messages.control import FEATURE_LEVEL
 from consensus.protocol.messages.rows import meta_number
+from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId, NodeId, Slot
-from consensus.supervisor.backup_archive import Archive, Draft, opened
-from consensus.supervisor.backup_archive import BackupError as BackupError
 
 FORMAT: Final = 2
 """The newest format of backups, which can describe retired clusters.
@@ -35,6 +36,10 @@ STATES_BYTES_MAX: Final = 4 << 30
 The limit exists because the states are decoded in memory. The archive's other files are streamed, and may
 have any size.
 """
+
+
+class TornError(BackupError):
+    """The clusters' states in a backup do not form a whole bank at one moment; accounts may be missing."""
 
 
 class ChangedMeanwhileError(OperatorError):
@@ -110,6 +115,8 @@ class Contents(NamedTuple):
         expected = self.metadata.accounts * self.metadata.balance
         if total != expected:
             faults.append(f"it holds {total:,} instead of {expected:,} ({total - expected:+,})")
+        elif total != self.metadata.total:
+            faults.append(f"it holds {total:,}, but {METADATA_FILE} says {self.metadata.total:,}")
         counts = Counter(account for account, _, _ in accounts)
         if twice := sorted(account for account, count in counts.items() if count > 1):
             faults.append(f"{len(twice):,} accounts are there twice, account {twice[0]} first")
@@ -117,6 +124,10 @@ class Contents(NamedTuple):
             first = next(account for account in range(1, len(counts) + 2) if account not in counts)
             faults.append(f"{missing:,} accounts are missing, account {first} first")
         return faults
+
+
+def account_ranges(topology: Topology) -> dict[str, list[int]]:
+    return {str(cluster.id): [cluster.first_account, cluster.last_account] for cluster in topology.listed}
 
 
 def write(draft: Draft, metadata: Backup, cut: Cut, streams: Mapping[ClusterId, bytes]) -> None:
@@ -133,6 +144,7 @@ def contents_of(archive: Archive) -> Contents:
     Raises:
         BackupError: the data is damaged, or is no backup that this version can read.
     """
+    refuse_repacked(archive)
     with archive.reporting_damage():
         document = msgspec.json.decode(archive.read(METADATA_FILE), type=dict)
         if document["format"] not in range(1, FORMAT + 1):
@@ -150,6 +162,19 @@ def contents_of(archive: Archive) -> Contents:
             for own, member in members.items()
         }
     return Contents(metadata, cut, states)
+
+
+def refuse_repacked(archive: Archive) -> None:
+    if METADATA_FILE in archive:
+        return
+    for member in map(PurePosixPath, archive.members):
+        if member.name == METADATA_FILE:
+            raise BackupError(
+                f"{archive.name} was zipped again with its folder {member.parent}; unpack it, and zip only "
+                "what is inside that folder"
+            )
+        if member.suffix == ".zip":
+            raise BackupError(f"{archive.name} is an archive that holds {member}; unpack it, and name that")
 
 
 def decode_state(chunks: Iterable[bytes], name: str) -> BankState:

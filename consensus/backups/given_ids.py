@@ -9,12 +9,12 @@ import asyncio
 from collections import Counter
 from collections.abc import Callable, Collection
 
+from consensus.backups.backup_file import BackupError, ChangedMeanwhileError, Contents
 from consensus.client.admin_client import AdminClient
 from consensus.client.sealing import Sealing
 from consensus.core.bank import openings
 from consensus.core.bank.state import BankState
 from consensus.protocol.types import ACCOUNTS_MAX, AccountId, ClusterId, Slot, majority
-from consensus.supervisor.backup_file import BackupError, ChangedMeanwhileError, Contents
 
 
 async def keep(

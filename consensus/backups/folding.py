@@ -12,6 +12,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from consensus.backups.backup_file import BackupError, Contents
 from consensus.client.results import cluster_of_ballot
 from consensus.core.bank.machine import Machine
 from consensus.core.bank.migration_rules import MigrationRules, forgetful_mark
@@ -25,7 +26,6 @@ from consensus.protocol.messages.migration import MovedSession, Retired
 from consensus.protocol.shard_map import ShardMap
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import AccountId, ClusterId, NodeId, Slot
-from consensus.supervisor.backup_file import BackupError, Contents
 
 type States = dict[ClusterId, BankState]
 

@@ -8,7 +8,7 @@ import asyncio
 import http.client
 import time
 from collections.abc import Callable, Iterator
-from contextlib import closing
+from contextlib import closing, contextmanager
 from http import HTTPStatus
 from itertools import chain
 from pathlib import Path
@@ -17,9 +17,10 @@ from urllib.parse import urlencode, urlsplit
 
 import msgspec
 
+from consensus.backups import chunks
+from consensus.backups.backup_archive import Archive, BackupError, Draft
 from consensus.net import control, sockets
 from consensus.protocol.topology import Topology
-from consensus.supervisor.backup_archive import Archive, Draft
 from consensus.supervisor.folder import DataFolder
 
 PATH: Final = "/books/"
@@ -139,11 +140,17 @@ def _throttled(report: Report) -> Report:
     return report_if_due
 
 
-async def save(site: Site, draft: Draft, report: Report) -> None:
-    """Add the site's books to ``draft``. Call this after the cut.
+async def save(site: Site, draft: Draft, report: Report) -> str:
+    """Add the site's books to ``draft``, after the cut. Returns why keys are lacking, or "" if none is."""
+    try:
+        are_keys_lost = await _has_lost_keys(site)
+        await _copy(site, draft, report)
+    except SiteError as error:
+        return f"{error}. Repeat the backup once the site runs"
+    return f"the site has lost keys. {LOST_KEYS_REMEDY}. Then repeat the backup" if are_keys_lost else ""
 
-    After a SiteError, the draft has the chunks that had arrived, or none.
-    """
+
+async def _copy(site: Site, draft: Draft, report: Report) -> None:
     report("The site sends its keys, references and paid files.")
     end, head = await site.ask(cursor="end"), await site.ask(cursor="head")
     draft.add(HEAD_MEMBER, head.data)
@@ -159,46 +166,81 @@ async def save(site: Site, draft: Draft, report: Report) -> None:
     draft.add(END_MEMBER, end.data)
 
 
-async def has_lost_keys(site: Site) -> bool:
-    """Whether the site's database has lost idempotency keys of payments that the bank has made.
-
-    Raises SiteError.
-    """
+async def _has_lost_keys(site: Site) -> bool:
+    """Whether the site's database has lost idempotency keys of payments that the bank has made."""
     return msgspec.json.decode((await site.ask(cursor="lost")).data, type=bool)
 
 
-class Restoration:
-    """Sends the site's records in the backup ``archive`` back to the site. The methods raise SiteError.
+class Tally(NamedTuple):
+    keys: int
+    is_whole: bool
 
-    Call :meth:`add` before the nodes are restored. Otherwise a crash could leave a restored payment without
-    its idempotency key, and a retry would pay it again.
+
+def verify(archive: Archive) -> Tally | None:
+    """Decode the books as the site will, and count them; None if the backup has none. Raises BackupError."""
+    if HEAD_MEMBER not in archive:
+        return None
+    with archive.reporting_damage():
+        if msgspec.json.decode(archive.read(HEAD_MEMBER), type=dict)["format"] != chunks.FORMAT:
+            raise BackupError(f"{archive.name} was written by a newer release; use that release")
+        msgspec.json.decode(archive.read(HEAD_MEMBER), type=chunks.Head)
+        keys = 0
+        for _, line in _lines(archive):
+            chunk = msgspec.json.decode(line, type=chunks.Chunk)
+            keys += len(chunk.rows) if isinstance(chunk, chunks.Keys | chunks.Bulks | chunks.SpentKeys) else 0
+    return Tally(keys, END_MEMBER in archive)
+
+
+def _lines(archive: Archive, numbers: set[int] | None = None) -> Iterator[tuple[int, bytes]]:
+    """All chunks with their numbers, or only those of ``numbers``; and then the end, if there is one."""
+    lines = enumerate(archive.lines(CHUNKS_MEMBER) if numbers is None or numbers else ())
+    chosen = (line for line in lines if numbers is None or line[0] in numbers)
+    return chain(chosen, [(-1, archive.read(END_MEMBER))] if END_MEMBER in archive else [])
+
+
+class Restoration:
+    """Sends the books in a backup to the site.
+
+    A site that fails must not prevent a restore. So the methods only note its ``failure``, and do nothing
+    from then on.
     """
 
-    def __init__(self, site: Site, archive: Archive, report: Report) -> None:
-        self._site, self._archive, self._report = site, archive, report
+    def __init__(self, site: Site, report: Report) -> None:
+        self._site, self._report = site, report
         self._disputed: set[int] = set()
         self.added_people: list[str] = []
+        self.failure = ""
+        self.are_keys_lost = False
 
-    async def add(self) -> None:
-        self._report("The site receives the keys, references and paid files.")
-        await self._send(self._chunks(None), incarnation=0)
+    async def add(self, archive: Archive) -> None:
+        if self._site.exists and END_MEMBER not in archive:
+            self._report("This backup lacks keys. If the site lacks one too, it refuses new keys and files.")
+        if HEAD_MEMBER in archive:
+            self._report("The site receives the keys, references and paid files.")
+            with self._noting_failure():
+                await self._send(archive, None, incarnation=0)
 
-    async def conclude(self, incarnation: int) -> None:
-        """Resend the chunks of records whose idempotency keys conflicted with the site's own.
+    async def conclude(self, archive: Archive, incarnation: int) -> None:
+        """Resend the chunks whose keys conflicted with the site's own, and ask whether keys are still lost.
 
         Call this once the bank is restored and has begun ``incarnation``, so that the site can settle them.
         """
-        await self._send(self._chunks(self._disputed.copy()), incarnation)
+        if HEAD_MEMBER in archive and not self.failure:
+            with self._noting_failure():
+                await self._send(archive, self._disputed.copy(), incarnation)
+                self.are_keys_lost = await _has_lost_keys(self._site)
 
-    def _chunks(self, numbers: set[int] | None) -> Iterator[tuple[int, bytes]]:
-        lines = enumerate(self._archive.lines(CHUNKS_MEMBER) if numbers is None or numbers else ())
-        chosen = (line for line in lines if numbers is None or line[0] in numbers)
-        return chain(chosen, [(-1, self._archive.read(END_MEMBER))] if END_MEMBER in self._archive else [])
+    @contextmanager
+    def _noting_failure(self) -> Iterator[None]:
+        try:
+            yield
+        except SiteError as error:
+            self.failure = f"the site has not got all keys, references and paid files: {error}"
 
-    async def _send(self, chunks: Iterator[tuple[int, bytes]], incarnation: int) -> None:
-        head, total = self._archive.read(HEAD_MEMBER), self._archive.size(CHUNKS_MEMBER)
+    async def _send(self, archive: Archive, numbers: set[int] | None, incarnation: int) -> None:
+        head, total = archive.read(HEAD_MEMBER), archive.size(CHUNKS_MEMBER)
         progress, size = _throttled(self._report), 0
-        for number, chunk in chunks:
+        for number, chunk in _lines(archive, numbers):
             answer = await self._site.ask(head + b"\n" + chunk, incarnation=incarnation)
             merged = msgspec.json.decode(answer.data, type=Merged)
             self.added_people += merged.added_people

@@ -13,18 +13,18 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from consensus.backups.backup_archive import Archive, BackupError, Draft
+from consensus.backups.backup_file import Cut
 from consensus.client.admin_client import AdminClient
 from consensus.client.errors import OperatorError
 from consensus.client.history import Missing, Replicas, Source, replicas_in
 from consensus.core.bank.state import BankState
-from consensus.history.blocks import Block, Sealed
+from consensus.history.blocks import Block, Sealed, checked
 from consensus.history.holdings import CAUSES, Cause, Holdings, Span, common, widest
 from consensus.history.parcels import Inventory, Parcel
 from consensus.history.times import Times, merged
 from consensus.protocol.types import ClusterId, NodeId, Slot, majority
 from consensus.storage.history import FILE_BYTES_MAX
-from consensus.supervisor.backup_archive import Archive, BackupError, Draft
-from consensus.supervisor.backup_file import Cut
 
 _PREFIX: Final = "history"
 """The names of all history files in a backup's archive begin with this."""
@@ -174,17 +174,24 @@ def inventories_in(archive: Archive) -> dict[ClusterId, Inventory]:
     The result is empty if the backup has no history.
     """
     try:
-        archive.verify(lambda member: member.startswith(_PREFIX))
         if INVENTORY_FILE not in archive:
+            archive.verify(lambda member: member.startswith(_PREFIX))
             return {}
         with archive.reporting_damage():
             inventories = msgspec.json.decode(archive.read(INVENTORY_FILE), type=dict[ClusterId, Inventory])
-            members = (_member(own, part) for own, each in inventories.items() for part in each.parts)
-            if lacking := next((member for member in members if member not in archive), None):
-                raise ValueError(f"it lacks {lacking}")
+            for own, inventory in inventories.items():
+                for block in (block for part in inventory.parts for block in _blocks(archive, own, part)):
+                    checked(block.data)
         return inventories
     except BackupError as error:
         raise BackupError(f"{error}. {LEAVE_OUT}") from error
+
+
+def _blocks(archive: Archive, own: ClusterId, part: Span) -> list[Sealed]:
+    with archive.reporting_damage():
+        if (member := _member(own, part)) not in archive:
+            raise ValueError(f"it lacks {member}")
+        return msgspec.msgpack.decode(archive.read(member), type=list[Sealed])
 
 
 async def upload(
@@ -236,9 +243,7 @@ async def _upload_log(
     try:
         dropped = await send(first.blocks)
         for part in inventory.parts:
-            with archive.reporting_damage():
-                blocks = msgspec.msgpack.decode(archive.read(_member(own, part)), type=list[Sealed])
-            dropped = await send(blocks)
+            dropped = await send(_blocks(archive, own, part))
             progress.advance(1)
     except OperatorError as error:
         raise BackupError(

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import IO, Final
 from zipfile import ZIP_DEFLATED, BadZipFile, ZipFile, ZipInfo
 
+from consensus.atomic import target_of
 from consensus.storage.files import Files
 
 PIECE_BYTES: Final = 1 << 20
@@ -24,6 +25,9 @@ SYNC_BYTES: Final = 1 << 20
 
 Syncing a large file at once would stall the journals of nodes on the same disk.
 """
+READ_BYTES_MAX: Final = 256 << 20
+"""The largest member, or line of a member, that is read in one piece. No backup comes near it."""
+_GZIP_START: Final = b"\x1f\x8b"
 _DRAFT_SUFFIX: Final = ".unfinished-backup"
 _OWNER_ONLY: Final = 0o600
 # What zipfile and its decompressors raise, depending on which byte is damaged.
@@ -55,7 +59,11 @@ class Archive:
             self._zip = ZipFile(file)
 
     def __contains__(self, member: str) -> bool:
-        return member in self._zip.namelist()
+        return member in self.members
+
+    @property
+    def members(self) -> list[str]:
+        return self._zip.namelist()
 
     def size(self, member: str) -> int:
         with self.reporting_damage():
@@ -69,14 +77,17 @@ class Archive:
 
     def lines(self, member: str) -> Iterator[bytes]:
         with self.reporting_damage(), self._zip.open(member) as file:
-            yield from file
+            while line := file.readline(READ_BYTES_MAX):
+                yield line
 
     def read(self, member: str) -> bytes:
+        if self.size(member) > READ_BYTES_MAX:
+            raise BackupError(f"{self.name} is damaged: {member} has more than {READ_BYTES_MAX >> 20} MiB")
         return b"".join(self.pieces(member))
 
     def verify(self, is_wanted: Callable[[str], bool] = lambda member: True) -> None:
         """Compare the members with their checksums."""
-        for member in filter(is_wanted, self._zip.namelist()):
+        for member in filter(is_wanted, self.members):
             for _ in self.pieces(member):
                 pass
 
@@ -93,7 +104,9 @@ class Draft:
     """A backup that is being written, one member at a time. The methods raise :class:`BackupError`."""
 
     def __init__(self, archive: ZipFile, file: IO[bytes], path: Path) -> None:
-        self._zip, self._file, self._path = archive, file, path
+        self._zip, self._file = archive, file
+        self.path = path
+        """The name that it will get. It can be changed to another name in the same folder."""
         self._synced_bytes = 0
 
     @contextmanager
@@ -101,11 +114,11 @@ class Draft:
         """Add a file called ``name`` to the archive, and yield a function that appends bytes to it."""
         info = ZipInfo(name, max(time.localtime()[:6], (1980, 1, 1, 0, 0, 0)))
         info.compress_type, info.compress_level = ZIP_DEFLATED, 1
-        with _writing(self._path):
+        with _writing(self.path):
             file = self._zip.open(info, "w", force_zip64=True)
 
         def append(data: bytes) -> None:
-            with _writing(self._path):
+            with _writing(self.path):
                 file.write(data)
                 if self._file.tell() - self._synced_bytes >= SYNC_BYTES:
                     self._file.flush()
@@ -115,7 +128,7 @@ class Draft:
         try:
             yield append
         finally:
-            with _writing(self._path):
+            with _writing(self.path):
                 file.close()
 
     def add(self, name: str, data: bytes) -> None:
@@ -128,12 +141,16 @@ def opened(path: Path) -> Iterator[Archive]:
     with _failing(f"{path} cannot be read"):
         file = path.open("rb")
     with file:
+        if file.peek().startswith(_GZIP_START):
+            raise BackupError(f"{path} is compressed with gzip; unpack it with gunzip, and name the result")
         yield Archive(file, str(path))
 
 
 @contextmanager
 def drafted(path: Path) -> Iterator[Draft]:
     """Yield a new draft. It replaces ``path`` if the block raises nothing and its checksums are right."""
+    with _writing(path):
+        path = target_of(path)
     hidden = path.with_name(f".{secrets.token_hex(8)}{_DRAFT_SUFFIX}")
     _delete_abandoned_drafts(path.parent)
     with _writing(path):
@@ -142,13 +159,13 @@ def drafted(path: Path) -> Iterator[Draft]:
     try:
         with suppress(OSError):  # where there are no locks, no draft is taken for abandoned
             fcntl.flock(file, fcntl.LOCK_EX)
-        yield Draft(archive, file, path)
+        yield (draft := Draft(archive, file, path))
         with _writing(path):
             archive.close()
             file.flush()
             Files().sync(file.fileno())
             Archive(file, f"what was written for {path}").verify()
-            hidden.replace(path)
+            hidden.replace(target_of(draft.path))
             Files().sync_folder(path.parent)
     finally:
         for clean_up in (hidden.unlink, archive.close, file.close):
