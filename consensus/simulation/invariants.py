@@ -18,7 +18,6 @@ from consensus.core.bank.state import BankState
 from consensus.core.paxos.log import Log
 from consensus.core.replica.replica import Replica
 from consensus.core.scheduler.requests import TurnRequest
-from consensus.core.scheduler.wound_wait import WoundWait
 from consensus.protocol.codec import decode_batch
 from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.client import Level, Outcome, ReadItem, ReadResult, Status
@@ -541,8 +540,7 @@ def _check_waiters(node: NodeId, replica: Replica) -> None:
     """
     has_bulk_in_flight = replica.scheduler.bulk_slot > replica.applied
     locks, taken = replica.machine.state.cross.locks, set(replica.scheduler.claims)
-    if isinstance(replica.scheduler, WoundWait):
-        taken.update(replica.scheduler.reserved_from_afar)
+    taken.update(replica.scheduler.reserved_from_afar)
     for waiter in sorted(replica.scheduler.waiters.values(), key=attrgetter("age")):
         if has_bulk_in_flight and isinstance(waiter.request, TurnRequest):
             taken.update(waiter.accounts)

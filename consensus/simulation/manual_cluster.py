@@ -9,8 +9,7 @@ drops its messages; a link that is *held* keeps them for later.
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from consensus.core.scheduler.base import Scheduler
-from consensus.core.scheduler.wound_wait import WoundWait
+from consensus.core.scheduler.scheduler import Scheduler
 from consensus.core.step_io import Disconnected, Input, Receive, Requests, Wake
 from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.client import Refused, Replies
@@ -50,7 +49,7 @@ class ManualCluster:
     :meth:`run_until` and :meth:`pass_time`.
     """
 
-    policy: type[Scheduler] = WoundWait
+    policy: type[Scheduler] = Scheduler
 
     def __init__(
         self,

@@ -11,8 +11,7 @@ from typing import Any, Final, NamedTuple
 
 from consensus.core.replica.recovery import Rebuilt, rebuild
 from consensus.core.replica.replica import Replica
-from consensus.core.scheduler.base import Scheduler
-from consensus.core.scheduler.wound_wait import WoundWait
+from consensus.core.scheduler.scheduler import Scheduler
 from consensus.core.step_io import (
     Capture,
     CheckpointDone,
@@ -91,7 +90,7 @@ class SimNode:
         disk: Disk,
         clock: Clock,
         checker: Checker,
-        policy: type[Scheduler] = WoundWait,
+        policy: type[Scheduler] = Scheduler,
     ) -> None:
         self._policy = policy
         self.id = node

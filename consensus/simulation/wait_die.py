@@ -17,9 +17,18 @@ from itertools import takewhile
 from operator import attrgetter
 
 from consensus.core.context import FAR_US
-from consensus.core.scheduler.base import Scheduler
-from consensus.core.scheduler.requests import Holder, Prepare, Request, TurnRequest, Waiter, age_of
+from consensus.core.scheduler.requests import (
+    Holder,
+    Prepare,
+    Request,
+    Transaction,
+    TurnRequest,
+    Waiter,
+    age_of,
+)
+from consensus.core.scheduler.scheduler import Scheduler
 from consensus.protocol.messages.client import Status
+from consensus.protocol.messages.txn import TxReserve
 from consensus.protocol.types import AccountId, TxId
 
 
@@ -35,6 +44,17 @@ class WaitDie(Scheduler):
 
     def age_for(self, stamp_us: int, is_bulk: bool = False) -> int:
         return stamp_us or self._ctx.wall_us
+
+    # --- the bank's rules that wait-die lacks ------------------------------------------------
+
+    def on_prepare_repeated(self, tx: TxId, began_us: int) -> None: ...
+    def on_reservations(self, message: TxReserve) -> None: ...
+    def on_stall(self, span_us: int) -> None: ...
+    def on_log_busy(self) -> None: ...
+    def flush(self) -> None: ...
+
+    def on_owner_changed(self, accounts: Iterable[AccountId]) -> list[Transaction]:
+        return []
 
     # --- waiting -----------------------------------------------------------------------------
 

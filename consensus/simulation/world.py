@@ -11,7 +11,7 @@ from itertools import count
 from struct import Struct
 from typing import Any, Final, NamedTuple
 
-from consensus.core.scheduler.wound_wait import WoundWait
+from consensus.core.scheduler.scheduler import Scheduler
 from consensus.core.step_io import (
     Cut,
     Disconnected,
@@ -133,7 +133,7 @@ class World:
                 disk,
                 clock,
                 checker,
-                WoundWait if config.has_convoys else WaitDie,
+                Scheduler if config.has_convoys else WaitDie,
             )
             self.nodes[member] = node
             self._disk_rngs[member] = SeededRandom(config.seed, "sync", member)

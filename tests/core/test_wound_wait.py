@@ -3,9 +3,9 @@
 import pytest
 
 from consensus.core.context import FAR_US, Context, Groups
-from consensus.core.scheduler import base
+from consensus.core.scheduler import scheduler as scheduling
 from consensus.core.scheduler.requests import Prepare, Transaction
-from consensus.core.scheduler.wound_wait import WoundWait
+from consensus.core.scheduler.scheduler import Scheduler
 from consensus.protocol.messages.client import Status
 from consensus.protocol.messages.entries import Batch, CrossItem, Decide, DecideRow, PartPrepare
 from consensus.protocol.messages.txn import PrepareRow, Reservation, TxReserve, TxWaits
@@ -29,7 +29,7 @@ class Leader:
     It also stands in for the coordinator and the participant.
     """
 
-    def __init__(self, policy=WoundWait):
+    def __init__(self, policy=Scheduler):
         self.ctx = Context(4, TOPOLOGY, seed=1)
         self.ctx.now_us = 10_000_000
         self.machine = make_machine(HERE)
@@ -104,7 +104,7 @@ def leader():
     return Leader()
 
 
-either_policy = pytest.mark.parametrize("policy", [WoundWait, WaitDie])
+either_policy = pytest.mark.parametrize("policy", [Scheduler, WaitDie])
 
 
 # --- what both policies do -------------------------------------------------------------------
@@ -152,7 +152,7 @@ def test_only_the_claimant_can_release_an_account_and_a_bulk_cannot_count_on_it_
 @either_policy
 def test_the_waiters_are_bounded_and_nobody_waits_twice(policy, monkeypatch):
     leader = Leader(policy)
-    monkeypatch.setattr(base, "WAITERS_MAX", 2)
+    monkeypatch.setattr(scheduling, "WAITERS_MAX", 2)
     leader.cross("A", 11)
     assert [leader.cross(letter, 11) for letter in "BBC"] == [True, False, True]
     assert not leader.cross("D", 11, 15) and leader.scheduler.is_free([15])

@@ -2,14 +2,14 @@
 
 from consensus.core.replica.admission import Admission
 from consensus.core.scheduler.lines import Lines
-from consensus.core.scheduler.wound_wait import WoundWait
+from consensus.core.scheduler.scheduler import Scheduler
 from consensus.protocol.messages.client import Status
 from consensus.protocol.messages.entries import Abort
 
 
 def a_freed_account_wakes_nobody(patch):
     """The first of a line waits on, although its account is free."""
-    patch.setattr(WoundWait, "_on_freed", lambda self, accounts: None)
+    patch.setattr(Scheduler, "_on_freed", lambda self, accounts: None)
 
 
 def nothing_is_reserved(patch):
@@ -19,12 +19,12 @@ def nothing_is_reserved(patch):
 
 def nobody_is_wounded(patch):
     """Without rule 2, two transactions can wait for each other for ever."""
-    patch.setattr(WoundWait, "_wound_for", lambda self, first, trusts_ages=True: None)
+    patch.setattr(Scheduler, "_wound_for", lambda self, first, trusts_ages=True: None)
 
 
 def a_reservation_counts_as_a_lock(patch):
     """A waiter times out behind the reservation of a stranger, although nobody holds its accounts."""
-    on_timer = WoundWait.on_timer
+    on_timer = Scheduler.on_timer
 
     def time_out_behind_reservations(self):
         before_us = self._ctx.now_us - self._lock_wait_us
@@ -33,7 +33,7 @@ def a_reservation_counts_as_a_lock(patch):
                 self._abort(waiter, Status.LOCK_TIMEOUT, [])
         on_timer(self)
 
-    patch.setattr(WoundWait, "on_timer", time_out_behind_reservations)
+    patch.setattr(Scheduler, "on_timer", time_out_behind_reservations)
 
 
 def members_fail_with_their_convoys(patch):
@@ -51,11 +51,11 @@ def members_fail_with_their_convoys(patch):
 
 def each_waiter_walks_along_its_line(patch):
     """At each repetition of the notices, every waiter looks at all those before it."""
-    repeat_notices = WoundWait._repeat_notices
+    repeat_notices = Scheduler._repeat_notices
 
     def walk(self):
         for waiter in self.waiters.values():
             any(ahead.age >= waiter.age for ahead in self.line_at(waiter.waits_at))
         repeat_notices(self)
 
-    patch.setattr(WoundWait, "_repeat_notices", walk)
+    patch.setattr(Scheduler, "_repeat_notices", walk)

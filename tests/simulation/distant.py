@@ -2,7 +2,7 @@
 
 from itertools import permutations
 
-from consensus.core.scheduler.wound_wait import WoundWait
+from consensus.core.scheduler.scheduler import Scheduler
 from consensus.core.step_io import Receive
 from consensus.protocol.messages.client import Read, ReadItem, ReadReplies
 from consensus.simulation.config import topology_of
@@ -13,7 +13,7 @@ READER = 9
 
 
 class DistantBank(ManualCluster):
-    def __init__(self, limits=None, policy=WoundWait, clusters=3):
+    def __init__(self, limits=None, policy=Scheduler, clusters=3):
         self.policy = policy
         super().__init__(topology=topology_of(3, 10, 100, limits, clusters=clusters))
         self.run(10)

@@ -3,7 +3,7 @@
 from contextlib import contextmanager
 from itertools import count
 
-from consensus.core.scheduler.wound_wait import WoundWait
+from consensus.core.scheduler.scheduler import Scheduler
 from consensus.core.step_io import Move, Requests
 from consensus.protocol.messages.client import Open, Submit
 from consensus.protocol.messages.entries import Item
@@ -18,7 +18,7 @@ BALANCE = 50
 class Stragglers(ManualCluster):
     """Three clusters at the default settings. Nodes 1-3 have the accounts 1-10, and so on."""
 
-    policy = WoundWait
+    policy = Scheduler
 
     def __init__(self, sessions=(PAYER, OTHERS)):
         super().__init__(topology=Topology(topology_of(3, 10, BALANCE, clusters=3).clusters, BALANCE))

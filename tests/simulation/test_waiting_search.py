@@ -2,7 +2,7 @@
 
 import pytest
 
-from consensus.core.scheduler import wound_wait
+from consensus.core.scheduler import scheduler as scheduling
 from consensus.simulation.abstract_log.waiting import SCOPES, WaitingSearch
 from tests.mutations import scheduler
 
@@ -20,7 +20,7 @@ def test_every_order_ends_with_all_committed(scope):
 
 @pytest.mark.parametrize("scope", ["waiting-convoy", "waiting-local", "waiting-wide"])
 def test_reservations_in_other_clusters_cause_no_deadlock(scope, monkeypatch):
-    monkeypatch.setattr(wound_wait, "LONG_LINE", 1)
+    monkeypatch.setattr(scheduling, "LONG_LINE", 1)
     search = WaitingSearch(scope)
     found = search.run()
     assert found.violation == "", "\n".join(found.way)

@@ -9,9 +9,9 @@ from contextlib import contextmanager
 import pytest
 
 from consensus.core.replica.replica import Replica
-from consensus.core.scheduler import wound_wait
+from consensus.core.scheduler import scheduler as scheduling
 from consensus.core.scheduler.requests import TurnRequest, Waiter, age_of
-from consensus.core.scheduler.wound_wait import WoundWait
+from consensus.core.scheduler.scheduler import Scheduler
 
 READS_PER_PLACE_MAX = 150
 """In one step, for each account of each waiter, however many there are."""
@@ -30,9 +30,9 @@ class Waiters:
     def watching(self):
         step, admit, withdraw_all, claim = (
             Replica.step,
-            WoundWait._admit,
-            WoundWait.withdraw_all,
-            WoundWait.claim,
+            Scheduler._admit,
+            Scheduler.withdraw_all,
+            Scheduler.claim,
         )
 
         class CountedWaiter(Waiter):
@@ -63,11 +63,11 @@ class Waiters:
             claim(leader, request)
 
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(wound_wait, "Waiter", CountedWaiter)
+            patch.setattr(scheduling, "Waiter", CountedWaiter)
             patch.setattr(Replica, "step", step_and_count)
-            patch.setattr(WoundWait, "_admit", admit_and_count)
-            patch.setattr(WoundWait, "withdraw_all", withdraw_and_count)
-            patch.setattr(WoundWait, "claim", check_and_claim)
+            patch.setattr(Scheduler, "_admit", admit_and_count)
+            patch.setattr(Scheduler, "withdraw_all", withdraw_and_count)
+            patch.setattr(Scheduler, "claim", check_and_claim)
             yield self
         assert not self._findings, self._findings[0]
 

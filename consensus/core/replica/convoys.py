@@ -16,7 +16,7 @@ from consensus.core.bank.twophase_state import Prepared
 from consensus.core.context import Context
 from consensus.core.proposal_queue import ProposalQueue, convoy_integers_max, member_integers
 from consensus.core.scheduler.requests import Transaction, age_of
-from consensus.core.scheduler.wound_wait import WoundWait
+from consensus.core.scheduler.scheduler import Scheduler
 from consensus.core.tracing import id_traced_like
 from consensus.protocol.messages.entries import Condition, Convoy, CrossItem, Member, MixedConvoy
 from consensus.protocol.messages.packed import accounts_in, deltas_in, pairs_in
@@ -62,7 +62,7 @@ class Convoys:
         That method tries to form convoys on these accounts, as well as on those with waiters.
         """
 
-    def form(self, state: BankState, scheduler: WoundWait) -> None:
+    def form(self, state: BankState, scheduler: Scheduler) -> None:
         """Replace queued prepares by convoys, where other transactions wait for their accounts.
 
         Call this just before a batch is taken from the queue, so that latecomers can still join.
@@ -82,7 +82,7 @@ class Convoys:
     def note_rerun(self, request: Transaction) -> None:
         self._reruns.add(request.accounts[0])
 
-    def _gather(self, state: BankState, scheduler: WoundWait, first: Transaction) -> list[Transaction]:
+    def _gather(self, state: BankState, scheduler: Scheduler, first: Transaction) -> list[Transaction]:
         """The candidates for a convoy: ``first``, the waiters for its accounts, for theirs, and so on."""
         limits, trial = self._ctx.limits, self._trial(state, scheduler)
         members = [first] if _can_run(state, trial, first) else []
@@ -112,7 +112,7 @@ class Convoys:
         scheduler.withdraw_all(leaving)
         return members
 
-    def _trial(self, state: BankState, scheduler: WoundWait) -> Trial:
+    def _trial(self, state: BankState, scheduler: Scheduler) -> Trial:
         """A dry run that starts from the balances after the decisions which are already proposed."""
         handed_over = scheduler.handed_over
         committed: dict[AccountId, Values] = {}
@@ -168,7 +168,7 @@ class Convoys:
         self._arrivals.clear()
         self._reruns.clear()
 
-    def _claim_for(self, scheduler: WoundWait, requests: list[Transaction]) -> Convoy:
+    def _claim_for(self, scheduler: Scheduler, requests: list[Transaction]) -> Convoy:
         members = tuple([Member(*each.tx, each.settled_below, each.began_us) for each in requests])
         items = list(map(_item, requests))
         legs = tuple(chain.from_iterable([item.legs for item in items]))

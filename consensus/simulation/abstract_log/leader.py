@@ -26,7 +26,7 @@ from consensus.core.bank.state import BankState
 from consensus.core.paxos.paxos import Leader, Paxos
 from consensus.core.replica.replica import Replica
 from consensus.core.scheduler.ages import Ages
-from consensus.core.scheduler.wound_wait import WoundWait
+from consensus.core.scheduler.scheduler import Scheduler
 from consensus.core.step_io import Input, Outputs, Recovered, Wake
 from consensus.protocol.messages.bulk import AnyBulk
 from consensus.protocol.messages.entries import (
@@ -137,7 +137,7 @@ class _StoppedAges(Ages):
         """Do nothing: the scope's requests fix the ages of the transactions."""
 
 
-class _ClientsAges(WoundWait):
+class _ClientsAges(Scheduler):
     """A wound-wait scheduler that takes each transaction's age from its request, and not from a clock.
 
     With a clock, each order in which the requests arrive would be a different state of the search.
@@ -170,7 +170,7 @@ class AbstractLeader(Replica):
         self._topologies = {self._heirs(): topology}
         if forgets:
             self.machine.state.add_unused_session(FORGETFUL)
-        admission, scheduler = self.admission, cast(WoundWait, self.scheduler)
+        admission, scheduler = self.admission, self.scheduler
         self._parts: list[object] = [
             self.queue, self.shards, self.scheduler, self.coordinator, self.participant, self.source,
             self.destination, admission, admission.bulks, admission.convoys, scheduler._lines,

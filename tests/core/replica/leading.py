@@ -8,7 +8,7 @@ from collections import deque
 from typing import Any
 
 from consensus.core.replica.replica import Replica
-from consensus.core.scheduler.wound_wait import WoundWait
+from consensus.core.scheduler.scheduler import Scheduler
 from consensus.core.step_io import (
     Append,
     CheckpointDone,
@@ -49,7 +49,7 @@ class LeaderHarness:
     """Drives the leader with a simulated clock and disk, and collects its output."""
 
     def __init__(
-        self, limits: Limits | None = None, sessions: tuple[SessionId, ...] = (ALICE,), policy=WoundWait
+        self, limits: Limits | None = None, sessions: tuple[SessionId, ...] = (ALICE,), policy=Scheduler
     ) -> None:
         self.topology = topology_of(nodes=3, accounts=10, balance=100, limits=limits, clusters=3)
         self.replica = Replica(

@@ -2,7 +2,7 @@
 
 from consensus.core import proposal_queue
 from consensus.core.replica.bulk_queue import QUEUE_FACTOR
-from consensus.core.scheduler import base
+from consensus.core.scheduler import scheduler as scheduling
 from consensus.protocol.codec import decode_batch
 from consensus.protocol.messages.bulk import SubmitBulk
 from consensus.protocol.messages.client import Open, Refusal, Refused, ResolveRequest, Status
@@ -51,7 +51,7 @@ def test_bulk_waits_for_a_lock_only_if_many_of_its_transfers_meet_it_and_not_for
 
 def test_full_lock_queues_leave_nobody_without_an_answer(monkeypatch):
     node, turns = LeaderHarness(), []
-    monkeypatch.setattr(base, "WAITERS_MAX", 0)
+    monkeypatch.setattr(scheduling, "WAITERS_MAX", 0)
     node.submit(Item(0, pay(1, 11, 1)), Item(1, pay(1, 2, 1)))
     assert node.take_refusals() == {1: Refusal.OVERLOADED}
     node.receive_from(4, TxPrepare(2, 1, [PrepareRow(BOB, 0, 5, 1, (1, 1))]))

@@ -5,7 +5,7 @@ from collections import deque
 import pytest
 
 from consensus.core.replica import inspect
-from consensus.core.scheduler.wound_wait import WoundWait
+from consensus.core.scheduler.scheduler import Scheduler
 from consensus.core.step_io import Cut, Freeze, InputGroup, Move, Receive, Requests, Thaw, Wake
 from consensus.protocol.messages import migration, txn
 from consensus.protocol.messages.bulk import SubmitBulk
@@ -225,7 +225,7 @@ def test_a_prepare_from_the_coordinators_first_slot_takes_its_lock():
 
 
 class RealRules(ManualCluster):
-    policy = WoundWait
+    policy = Scheduler
 
 
 def run_bank(session, level, *inputs):

@@ -1,4 +1,6 @@
-"""The bank's rules for waiting: wound-wait (Rosenkrantz, Stearns and Lewis, 1978), with convoys.
+"""A request starts with all its accounts at once, or waits.
+
+The rules for waiting are wound-wait (Rosenkrantz, Stearns and Lewis, 1978), with convoys:
 
 1. **Oldest first.** Each account has a *line* of waiters. The first waiter of a line reserves all its
    accounts against younger requests.
@@ -11,25 +13,35 @@
 docs/protocol/two-phase-commit.md says why no deadlock lasts and nobody starves.
 """
 
-from collections.abc import Callable, Iterable, KeysView, Sequence
-from typing import Final, cast
+from collections.abc import Callable, Collection, Iterable, KeysView, Sequence
+from typing import ClassVar, Final, Protocol, cast
 
 from msgspec.structs import replace
 
+from consensus.core.bank.machine import Result
 from consensus.core.bank.state import BankState
 from consensus.core.context import FAR_US, Context, Groups
 from consensus.core.scheduler.ages import Ages
-from consensus.core.scheduler.base import Coordinating, Scheduler
 from consensus.core.scheduler.lines import LOCKING, TURN, LineName, Lines, kind_of
-from consensus.core.scheduler.lock_table import HandOver
+from consensus.core.scheduler.lock_table import HandOver, LockTable
 from consensus.core.scheduler.notices import Notices
-from consensus.core.scheduler.requests import Age, Prepare, Request, Transaction, Waiter, age_of
+from consensus.core.scheduler.requests import (
+    Age,
+    Holder,
+    Prepare,
+    Request,
+    Transaction,
+    TurnRequest,
+    Waiter,
+    age_of,
+)
 from consensus.protocol.messages.client import Status
-from consensus.protocol.messages.entries import CrossItem
+from consensus.protocol.messages.entries import Batch, CrossItem
 from consensus.protocol.messages.packed import accounts_in
 from consensus.protocol.messages.txn import TxReserve
 from consensus.protocol.types import AccountId, Slot, TxId
 
+WAITERS_MAX: Final = 20_000
 PREPARED_PER_WAITER_MAX: Final = 4
 """The most prepared transactions per waiter at which the leader still hands accounts over.
 
@@ -43,18 +55,47 @@ A reservation keeps younger transactions from taking an account, and costs a mes
 """
 
 
-class WoundWait(Scheduler):
-    has_convoys = True
+class Coordinating(Protocol):
+    """What a scheduler needs of its leader's ``Coordinator``."""
+
+    def is_open(self, tx: TxId) -> bool: ...
+    def wound(self, tx: TxId, by: Age) -> None: ...
+
+
+class Participating(Protocol):
+    """What a scheduler needs of its leader's ``Participant``."""
+
+    def is_decided(self, holder: Holder) -> bool: ...
+    def ask(self, holder: Holder) -> None: ...
+    def unanswered(self) -> set[TxId]: ...
+
+
+class Scheduler(LockTable):
+    has_convoys: ClassVar[bool] = True
+    """Whether convoys are formed. Only the sandbox's scheduler forms none.
+
+    If so, a transaction that this cluster coordinates also claims its accounts of other clusters in this
+    scheduler. Transactions that share such an account then queue here, where they can join a convoy.
+    """
+    participant: Participating
+    """The participant is created after the scheduler, and sets this field."""
 
     def __init__(
         self, ctx: Context, groups: Groups, state: Callable[[], BankState], coordinator: Coordinating
     ) -> None:
+        self._ctx, self._groups, self._coordinator = ctx, groups, coordinator
+        self._lock_wait_us = int(ctx.topology.timings.lock_wait_ms * 1000)
         self._lines, self._ages, self._notices = Lines(), Ages(ctx), Notices(ctx, groups)
         self._repeat_us = min(ctx.resend_us, ctx.vote_timeout_us // 4)
-        super().__init__(ctx, groups, state, coordinator)
+        super().__init__(state)
 
     def clear(self) -> None:
         super().clear()
+        self.bulk_slot: Slot = 0
+        """The slot that holds bulks and is proposed but not yet applied; 0 if there is none."""
+        self.paused: frozenset[AccountId] = frozenset()
+        self._postponed: dict[TxId, Request] = {}
+        self._turns: dict[TxId, TurnRequest] = {}
         self._lines.clear()
         self._notices.clear()
         self._due_us = 0
@@ -62,12 +103,73 @@ class WoundWait(Scheduler):
         self._must_repeat = False
         self._have_lines_changed = False
 
+    # --- starting ----------------------------------------------------------------------------
+
+    def is_log_clear(self) -> bool:
+        """Whether an entry that is queued now will find no account locked.
+
+        That is so if no request waits or has claimed an account, and the only locks are those of
+        ``PackedBulk`` entries whose decisions will be applied before that entry.
+        """
+        cross = self._state().cross
+        if cross.single_locks or self.claims or self.waiters:
+            return False
+        is_open, is_decided = self._coordinator.is_open, self.participant.is_decided
+        bulks = [cross.prepared[tx] for tx in cross.bulks]
+        return all(not is_open(bulk.tx) if bulk.coordinates else is_decided(bulk) for bulk in bulks)
+
+    def request(self, request: Request, is_bulk: bool = False) -> bool:
+        """Start ``request`` if its accounts are free, or else queue it.
+
+        Returns False if it cannot be queued, because too many requests wait or the same transaction does.
+        """
+        if (is_bulk and self.is_log_clear()) or self.is_free(request.accounts):
+            self._start(request)
+            return True
+        return self._enqueue(request)
+
+    def _enqueue(self, request: Request) -> bool:
+        if len(self.waiters) >= WAITERS_MAX or request.tx in self.waiters:
+            return False
+        self._admit(request)
+        return True
+
+    def _start(self, request: Request) -> None:
+        if request.coordinator or type(request) is TurnRequest:
+            self.claim(request)
+        if self.paused and type(request) is Prepare and not self.paused.isdisjoint(request.accounts):
+            self._postponed[request.tx] = request
+        else:
+            request.run(request)
+
+    def is_pending(self, tx: TxId) -> bool:
+        return tx in self.waiters or tx in self._postponed
+
+    def cancel_prepare(self, tx: TxId) -> None:
+        if (waiter := self.waiters.get(tx)) and type(waiter.request) is Prepare:
+            self.withdraw(waiter)
+        elif request := self._postponed.pop(tx, None):
+            self.release(tx, request.accounts)
+
+    def pause(self, accounts: frozenset[AccountId]) -> None:
+        """Postpone prepares on ``accounts``, so that a waiting read can see them all unlocked.
+
+        Passing an empty set ends the pause.
+        """
+        self.paused = accounts
+        if not accounts:
+            postponed, self._postponed = self._postponed, {}
+            for request in postponed.values():
+                request.run(request)
+
     # --- rule 1: oldest first ------------------------------------------------------------------
 
     def age_for(self, stamp_us: int, is_bulk: bool = False) -> int:
+        """The age of a client's new request. ``stamp_us`` is the client's time of its first try, or 0."""
         return self._ages.of_bulk(stamp_us) if is_bulk else self._ages.next()
 
     def is_free(self, accounts: Iterable[AccountId], takes_locks: bool = True) -> bool:
+        """Whether a new request for ``accounts`` could start at once: none of them is held or reserved."""
         locks, claims = self._state().cross.locks, self.claims
         here, from_afar = self._lines.reserved, self._notices.reserved
         for account in accounts:
@@ -100,6 +202,7 @@ class WoundWait(Scheduler):
         return None
 
     def _admit(self, request: Request) -> None:
+        """Start ``request``, or add it to the waiters."""
         is_prepare = type(request) is Prepare  # a convoy's prepare names an account once for each member
         accounts = list(dict.fromkeys(request.accounts)) if is_prepare else request.accounts
         waiter = Waiter(request, accounts, age_of(request))
@@ -134,6 +237,7 @@ class WoundWait(Scheduler):
         self._have_lines_changed = True
 
     def dispatch(self) -> None:
+        """Start the waiters whose accounts have become free."""
         while self._lines.changed:
             for name in self._lines.take_changed():
                 self._advance(name)
@@ -170,10 +274,15 @@ class WoundWait(Scheduler):
         return self._notices.reserved.keys()
 
     def on_reservations(self, message: TxReserve) -> None:
+        """Another cluster asks this one to keep accounts free for its waiters."""
         self._ages.hear_of(message.clock_us)
         self._lines.wake(self._notices.on_reservations(message))
 
     def overdue_accounts(self) -> set[AccountId]:
+        """The accounts of transactions that have waited for a long time.
+
+        Bulks bypass the lock queues, so they must avoid these accounts, or those transactions could starve.
+        """
         before_us = self._ctx.now_us - self._ctx.silence_us
         overdue = [first for first in self._lines.firsts() if 0 < first.first_since_us <= before_us]
         return {account for first in overdue for account in first.accounts}
@@ -242,6 +351,10 @@ class WoundWait(Scheduler):
         self.dispatch()
 
     def on_owner_changed(self, accounts: Iterable[AccountId]) -> list[Transaction]:
+        """``accounts`` have migrated. Remove and return the transactions that wait and use one of them.
+
+        The caller routes these transactions again, by the new owners.
+        """
         moved = set(accounts)
         for account in sorted(self.claims.keys() & moved):
             if type(claim := self.claims[account]) is Transaction:
@@ -254,9 +367,11 @@ class WoundWait(Scheduler):
     # --- rule 4: only silence ends a wait ------------------------------------------------------------
 
     def on_stall(self, span_us: int) -> None:
+        """This process was paused for ``span_us``, which must not count as another cluster's silence."""
         self._ctx.stalled_us += span_us
 
     def on_log_busy(self) -> None:
+        """Called at the start of each step in which proposals are in flight, to detect a stuck log."""
         self._ctx.unchosen_since_us = min(self._ctx.unchosen_since_us, self._ctx.awake_us)
 
     def wake_us(self) -> int:
@@ -274,6 +389,9 @@ class WoundWait(Scheduler):
             self._end_late_turns()
             self._repeat_notices()
         self.dispatch()
+
+    def on_pending(self, txs: Collection[TxId]) -> None:
+        """The coordinator of ``txs`` has answered that they are undecided, so their waiters keep waiting."""
 
     def _end_waits_for_silent_coordinators(self) -> None:
         prepared = self._state().cross.prepared
@@ -317,3 +435,48 @@ class WoundWait(Scheduler):
                 self._notices.report(waiter.request)
         for first in self._lines.firsts():
             self._wound_for(first, trusts_ages=False)
+
+    # --- turns -------------------------------------------------------------------------------
+
+    def take_turn(self, name: TxId, account: AccountId, start: Callable[[], object]) -> None:
+        """Take a turn: claim ``account`` ahead of its waiters as soon as it is free, and then call ``start``.
+
+        If the wait times out, ``start`` is called without the claim. ``name`` identifies the turn, and must
+        differ from all transaction ids. The claim lasts until :meth:`end_turn`.
+        """
+        request = TurnRequest(
+            name, [account], 0, 0, 0, self._ctx.now_us, lambda _: start(), lambda *_: start()
+        )
+        if self._turns.setdefault(name, request) is request and not self._enqueue(request):
+            start()
+
+    def end_turn(self, name: TxId) -> None:
+        if name in self.waiters:
+            self.withdraw(self.waiters[name])
+        if turn := self._turns.pop(name, None):
+            self.release(name, turn.accounts)
+
+    def accounts_of_turns(self, besides: TxId | None = None) -> list[AccountId]:
+        return [turn.accounts[0] for name, turn in self._turns.items() if name != besides]
+
+    def _is_too_early_for_a_turn(self, account: AccountId) -> bool:
+        """Whether a turn must wait although ``account`` seems free, as its entry might find it locked.
+
+        That can happen in two ways. A bulk that is being proposed may lock the account without claiming it
+        first. Or the decision that will unlock the account is proposed, but not applied yet.
+        """
+        return bool(self.bulk_slot) or account in self.handed_over
+
+    def on_bulk_proposed(self, slot: Slot) -> None:
+        self.bulk_slot = slot
+
+    def on_applied(self, batch: Batch, results: list[Result]) -> None:
+        """Update the claims and turns after ``batch`` was applied.
+
+        The caller must then repeat the requests that have to run again, and call :meth:`dispatch`.
+        """
+        if self._state().slot == self.bulk_slot:
+            self.bulk_slot = 0
+        if self._turns:
+            self._on_freed(self.accounts_of_turns())
+        super().on_applied(batch, results)
