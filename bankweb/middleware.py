@@ -241,8 +241,11 @@ class SecureHeaders:
         response.headers["Cross-Origin-Opener-Policy"] = "same-origin"
         response.headers["X-Frame-Options"] = "DENY"
         response.headers.setdefault("Content-Security-Policy", self._policy)
+        if "html" in response.get("Content-Type", ""):
+            response.headers["Bank-Site"] = "1"  # a proxy's own sign-in page lacks it (base/rest.js)
         for cookie in response.cookies.values():
             cookie["path"] = settings.SESSION_COOKIE_PATH
+            cookie["secure"] = cookie["secure"] or request.is_secure()
         if self._hsts_seconds and request.is_secure():
             response.headers["Strict-Transport-Security"] = f"max-age={self._hsts_seconds}"
         return response

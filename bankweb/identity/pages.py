@@ -36,11 +36,11 @@ async def sign_in(request: HttpRequest) -> HttpResponse:
     """``/sign-in/``: show the sign-in form, or sign the user in."""
     form_data = request.POST
     next_path = _local_path(request, form_data.get("next") or request.GET.get("next", ""))
+    next_path, had_token = _without_token(next_path)  # the right one would have signed the user in
     # Signing out leads here without ``next``, and must not sign the user in again.
     is_vouched_for = request.method == "GET" and "next" in request.GET and SIGN_IN_HEADER in request.headers
     if is_vouched_for and await sessions.sign_in(request, request.headers[SIGN_IN_HEADER]):
         return redirect(next_path)
-    next_path, had_token = _without_token(next_path)  # the right one would have signed the user in
     error, wait_s = "", 0
     token = form_data.get("token", "").strip()
     username = "" if token else form_data.get("username", "").strip()
@@ -50,6 +50,8 @@ async def sign_in(request: HttpRequest) -> HttpResponse:
                 error = await sessions.sign_in_by_password(request, username, form_data.get("password", ""))
             except TooManyAttemptsError as refusal:
                 error, wait_s = str(refusal), refusal.wait_s
+        elif not token:
+            error = "Enter the token of this bank, or your name and password."
         elif not await sessions.sign_in(request, token):
             error = "This is not the token of this bank."
         if not error:

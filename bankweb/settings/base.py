@@ -232,6 +232,8 @@ CSRF_COOKIE_SAMESITE = "Lax"
 CSRF_COOKIE_HTTPONLY = True
 ANSWER_COOKIE_NAME = f"bank_answer_{_COOKIE_SUFFIX}"
 SESSION_COOKIE_SECURE = CSRF_COOKIE_SECURE = bool(BANK_TLS)
+# Safe without a proxy too: a client that sends this header changes only its own cookies and links.
+SECURE_PROXY_SSL_HEADER = ("HTTP_X_FORWARDED_PROTO", "https")
 CSRF_TRUSTED_ORIGINS = [
     _origin("PAXOS_BANK_ORIGINS", text)
     for text in os.environ.get("PAXOS_BANK_ORIGINS", "").replace(",", " ").split()

@@ -39,7 +39,6 @@ BANK_AMBIENT = "" if _BASE_AMBIENT == "fresh" else _BASE_AMBIENT
 SESSION_ENGINE = "django.contrib.sessions.backends.db"
 SESSION_COOKIE_SECURE = True
 CSRF_COOKIE_SECURE = True
-SECURE_PROXY_SSL_HEADER = ("HTTP_X_FORWARDED_PROTO", "https")
 SECURE_HSTS_SECONDS = 365 * 24 * 3600
 # Only for proxies that serve static files themselves: collectstatic puts them here.
 STATIC_ROOT = BASE_DIR / "staticfiles"

@@ -1,5 +1,7 @@
 """Carries out docs/howto/prefix.md, with a real nginx and a real JupyterLab."""
 
+import gzip
+import json
 import os
 import re
 import secrets
@@ -12,7 +14,7 @@ from urllib.request import ProxyHandler, build_opener
 
 import psutil
 import pytest
-from playwright.sync_api import expect
+from playwright.sync_api import APIRequestContext, expect
 
 from consensus.client.rest import RestApi
 from consensus.supervisor import ports
@@ -68,6 +70,33 @@ def test_the_main_pages_work_behind_nginx(
     assert {path for path in paths if not path.startswith("/bank/")} <= {"/favicon.ico"}
 
 
+def test_the_guides_command_is_safe_behind_tls(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    guide = GUIDE.read_text(encoding="utf-8").replace("uni.example", "localhost")
+    [location] = re.findall(r"```nginx\n(.*?)\n```", guide, re.DOTALL)
+    [variables] = re.findall(r"^(.*) paxos-bank --no-open$", guide, re.MULTILINE)
+    for variable in variables.split():
+        monkeypatch.setenv(*variable.split("="))
+    with runbank(tmp_path / "bank", *write_long_timeout_config(tmp_path / "nodes.yaml")) as bank:
+        site_port = int(re.search(r":(\d+)", bank.base)[1])
+        proxy = scaleout.Nginx(tmp_path, *ports.free_ports(1), site_port, location)
+        proxy.start()
+        try:
+            with chromium() as browser:
+                page = browser.new_page(ignore_https_errors=True, reduced_motion="reduce")
+                page.set_default_timeout(WAIT_MS)
+                site = f"https://localhost:{proxy.port}/bank"
+                page.goto(f"{site}/?sender=1&receiver=2&amount=3")
+                page.get_by_label("The bank's token").fill(bank.token)
+                page.get_by_role("button", name="Sign in").click()
+                page.locator("#transfer-form").get_by_role("button", name="Send").click()
+                expect(page.locator("#outcome")).to_contain_text("committed", timeout=WAIT_MS)
+                assert {cookie["secure"] for cookie in page.context.cookies()} == {True}
+                assert f"{site}/api/transactions/" in page.content()
+                assert "http://localhost" not in page.content()
+        finally:
+            proxy.stop()
+
+
 def install_jupyter(folder: Path) -> Path:
     uv = [sys.executable, "-m", "uv", "--quiet"]
     subprocess.run([*uv, "venv", "--python", sys.executable, folder], check=True)
@@ -80,6 +109,16 @@ def is_running(process: psutil.Process) -> bool:
     with suppress(psutil.NoSuchProcess):
         return process.is_running() and process.status() != psutil.STATUS_ZOMBIE
     return False
+
+
+def check_a_large_download(request: APIRequestContext, site: str, api: RestApi, data: Path) -> None:
+    recording = json.loads(api.send("POST", "recordings/", {}, timeout_s=60).data)["id"]
+    [file] = (data / "recordings").glob(f"{recording}*.gz")
+    with file.open("ab") as end:
+        end.write(gzip.compress(b" " * ((1 << 20) - 1) + b"\n", 0) * 101)
+    answer = request.get(f"{site}/api/recordings/{recording}/download/")
+    assert answer.status == 200
+    assert int(answer.headers["content-length"]) > 100 << 20
 
 
 def test_one_click_in_jupyterlab_opens_a_bank_that_only_its_owner_reaches(tmp_path: Path) -> None:
@@ -98,6 +137,12 @@ def test_one_click_in_jupyterlab_opens_a_bank_that_only_its_owner_reaches(tmp_pa
         with chromium() as browser:
             context = browser.new_context(reduced_motion="reduce")
             context.set_default_timeout(WAIT_MS)
+            data.mkdir(mode=0o700, parents=True)
+            (data / "nodes.yaml").write_text("misspelt_setting: 1\n", encoding="utf-8")
+            refusal = context.request.get(f"{root}/paxos-bank/?token={jupyter_token}")
+            assert (refusal.status, "nodes.yaml" in refusal.text()) == (503, True)
+            (data / "nodes.yaml").unlink()
+
             lab = context.new_page()
             lab.goto(f"{root}/lab?token={jupyter_token}")
             with context.expect_page() as opened:
@@ -134,6 +179,21 @@ def test_one_click_in_jupyterlab_opens_a_bank_that_only_its_owner_reaches(tmp_pa
             site.kill()
             until(lambda: not is_running(site), "the site is dead")
             until(lambda: context.request.get(f"{root}/paxos-bank/api/nodes/").ok, "the site is back")
+
+            check_a_large_download(context.request, f"{root}/paxos-bank", RestApi(direct, token), data)
+
+            [bank] = psutil.Process(jupyter.pid).children()
+            bank.terminate()
+            poll = {"Sec-Fetch-Mode": "cors"}
+            until(lambda: not is_running(bank), "the bank has stopped")
+            until(lambda: context.request.get(page.url, headers=poll).status == 503, "the launcher answers")
+            assert not (data / "url").exists(), "an open tab does not start the bank"
+            page.goto(f"{root}/paxos-bank/accounts/1/?token={jupyter_token}")
+            page.locator("#live[data-link=live]").wait_for()
+
+            context.request.get(f"{root}/logout")
+            expect(page.locator("#signed-out")).to_be_visible(timeout=WAIT_MS)
+            expect(page.locator("input[type=password]")).to_have_count(0)
 
             processes = psutil.Process(jupyter.pid).children(recursive=True)
             context.request.post(f"{root}/api/shutdown", headers={"Authorization": f"token {jupyter_token}"})

@@ -95,6 +95,7 @@ async def test_sign_in_form_checks_the_token_and_redirects_only_within_the_site(
     wrong_token_answer = await submit_form("nope", "/transactions/")
     assert wrong_token_answer.status == 403
     assert "not the token" in wrong_token_answer.text
+    assert "not the token" not in (await submit_form("", "/transactions/")).text
     foreign_target_answer = await submit_form("the-token", "https://evil.example/")
     assert foreign_target_answer.headers["location"] == "/"
     valid_answer = await submit_form("the-token", "/transactions/")

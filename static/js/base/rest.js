@@ -11,11 +11,31 @@ export async function errorOf(response) {
   return new Error(detail || `the site answered ${response.status}`);
 }
 
+/**
+ * Whether a proxy has answered in the site's place, with its own sign-in page or refusal. The document then gets the
+ * event "signed-out".
+ */
+export function isProxysSignIn({ ok, status, headers }) {
+  const isForeignPage = headers.get("content-type")?.includes("html") && !headers.has("Bank-Site");
+  if (!isForeignPage || !(ok || status === 401 || status === 403)) return false;
+  document.dispatchEvent(new Event("signed-out"));
+  return true;
+}
+
+/** `fetch` for the site's routes. Without an answer or without a session, it throws an error that says so. */
+export async function ask(url, options = {}) {
+  const response = await fetch(url, options).catch((cause) => {
+    if (cause.name !== "TypeError") throw cause;
+    throw new Error(options.method === "POST" ? `The site cannot be reached. ${MAY_BE_DONE}` : "the site cannot be reached", { cause });
+  });
+  const isSentToSignIn = response.redirected && new URL(response.url).pathname.endsWith("/sign-in/");
+  if (isProxysSignIn(response) || isSentToSignIn || response.status === 401) throw new Error("you are signed out; reload the page to sign in");
+  return response;
+}
+
 /** On failure, throws an error with the site's message. */
 export async function fetchJson(url, options = { headers: { accept: "application/json" } }) {
-  const response = await fetch(url, options).catch((error) => {
-    throw options.method === "POST" ? new Error(`The site cannot be reached. ${MAY_BE_DONE}`, { cause: error }) : error;
-  });
+  const response = await ask(url, options);
   if (!response.ok) throw await errorOf(response);
   return jsonOf(response);
 }

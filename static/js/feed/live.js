@@ -91,6 +91,12 @@ export class Live {
     this.connect();
   }
 
+  /** Drop the connection, and do not retry. A proxy leaves a websocket open when its own session ends. */
+  signOut() {
+    this.socket?.close();
+    this.#onClose(CLOSE_SIGNED_OUT);
+  }
+
   #onMessage(data) {
     let frame;
     try {

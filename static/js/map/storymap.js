@@ -3,6 +3,7 @@
  * owners and batches come from the recording.
  */
 
+import { fetchJson } from "../base/rest.js";
 import { sitePath } from "../base/site.js";
 import { crossing, dotNear, flippedBy, ownersAfter, ownersIn, plainPicture } from "./dots.js";
 import { beatsOf } from "./story.js";
@@ -13,9 +14,7 @@ async function pictureOf(trade, state) {
   const plain = plainPicture(state);
   if (!trade) return plain;
   const { groups, transfers, seed } = trade;
-  const response = await fetch(sitePath(`shards/traded/?${new URLSearchParams({ accounts: plain.accounts, groups, transfers, seed })}`));
-  if (!response.ok) throw new Error(`the site answered ${response.status}`);
-  const traded = await response.json();
+  const traded = await fetchJson(sitePath(`shards/traded/?${new URLSearchParams({ accounts: plain.accounts, groups, transfers, seed })}`));
   const picture = { ...traded, clusters: plain.clusters, sizes: plain.sizes, owners: ownersIn(state, traded, []) };
   return { ...picture, ...shareOf(picture, picture.owners) };
 }

@@ -5,7 +5,8 @@
  */
 
 import { attribute, find, findAll, text } from "../base/dom.js";
-import { jsonOf, parseJson } from "../base/json.js";
+import { parseJson } from "../base/json.js";
+import { fetchJson } from "../base/rest.js";
 import { StoryStage } from "../panels/storystage.js";
 import { Recorded } from "../feed/recorded.js";
 import { stepsOf } from "../feed/recordedstory.js";
@@ -35,9 +36,7 @@ async function read(from, until) {
   const { source, grows } = panel().dataset;
   if (!source) throw new Error("this run has no recording any more");
   if (grows === undefined) return slice(await new Recorded(source, { start: 0 }).between(from, until), from, until);
-  const response = await fetch(source);
-  if (!response.ok) throw new Error(`the site answered ${response.status}`);
-  const [header, ...events] = await jsonOf(response);
+  const [header, ...events] = await fetchJson(source);
   if (header) return slice({ state: begin(header), events }, from, until);
   // The run has just ended. The next panel names its recording.
   await pause(REPORTS_MS);

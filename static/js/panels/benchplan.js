@@ -6,7 +6,7 @@
 
 import { find, show, text } from "../base/dom.js";
 import { morph } from "../base/morph.js";
-import { errorOf } from "../base/rest.js";
+import { ask, errorOf } from "../base/rest.js";
 
 const DEBOUNCE_MS = 250;
 /** Show a notice if reading a file takes longer than this. */
@@ -47,7 +47,7 @@ function start(form) {
     const isNewFile = changedField === fileField;
     const noticeTimer = setTimeout(() => show(readingNotice, true), NOTICE_DELAY_MS);
     try {
-      const response = await fetch(form.action, { method: "POST", body: previewData(form, isNewFile), headers: { "HX-Request": "true" } });
+      const response = await ask(form.action, { method: "POST", body: previewData(form, isNewFile), headers: { "HX-Request": "true" } });
       if (!response.ok) throw await errorOf(response);
       const page = new DOMParser().parseFromString(await response.text(), "text/html");
       if (requestNumber !== latestRequest) return;

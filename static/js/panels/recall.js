@@ -1,7 +1,7 @@
 /** Finds the beats of a subject of the past wherever the site still has it, or else the reason why it has not. */
 
 import { jsonOf } from "../base/json.js";
-import { fetchJson } from "../base/rest.js";
+import { ask, fetchJson } from "../base/rest.js";
 import { sitePath } from "../base/site.js";
 import { Recorded } from "../feed/recorded.js";
 import { parseClipWord, parseFollowWord } from "../stage/address.js";
@@ -31,7 +31,7 @@ function recordingBeats(metadata, word) {
 
 /** The site keeps a transfer that was sent by hand whole (bankweb/ledger/lookup/clips.py). */
 export async function clipBeats(tx) {
-  const response = await fetch(sitePath(`transactions/${tx}/?part=clip`));
+  const response = await ask(sitePath(`transactions/${tx}/?part=clip`));
   if (response.status !== 200) return NOTHING;
   const { state, events } = await jsonOf(response);
   return beatsOf(state, events, { tx });
@@ -39,14 +39,14 @@ export async function clipBeats(tx) {
 
 /** A redistribution keeps some of its batches (bankweb/redistribution/batch_clips.py). */
 async function batchBeats({ clip, number }) {
-  const response = await fetch(clip);
+  const response = await ask(clip);
   if (response.status !== 200) return NOTHING;
   const { state, events, move } = await jsonOf(response);
   return beatsOf(state, events, { move, called: number });
 }
 
 async function stepBeats(tx) {
-  const response = await fetch(sitePath(`api/transactions/${tx}/steps/`));
+  const response = await ask(sitePath(`api/transactions/${tx}/steps/`));
   if (response.status === 404) return NOTHING;
   const stored = await jsonOf(response);
   if (!response.ok) throw new Error(stored.detail);

@@ -1,15 +1,15 @@
 /** The views that only a recording has: its map and its transfers. Each is loaded when it is first shown. */
 
 import { find, show } from "../base/dom.js";
+import { fetchJson } from "../base/rest.js";
 import { sitePath } from "../base/site.js";
 import { toast } from "../shell/toasts.js";
 
 async function startMap({ store }, root, isShown) {
-  const response = await fetch(sitePath(`shards/recorded/${document.body.dataset.replay.split("/").at(-2)}/tales`));
-  if (!response.ok) throw new Error(`the site answered ${response.status}`);
+  const tales = await fetchJson(sitePath(`shards/recorded/${document.body.dataset.replay.split("/").at(-2)}/tales`));
   const { MomentMap } = await import("bank/panels/momentmap.js");
   const stageCaption = find("[data-caption]", root);
-  const map = new MomentMap(root, store, await response.json());
+  const map = new MomentMap(root, store, tales);
   store.subscribe((view) => {
     root.toggleAttribute("data-mapped", isShown());
     show(stageCaption, !isShown());

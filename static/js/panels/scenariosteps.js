@@ -2,6 +2,7 @@
 
 import { attribute, find, findAll, show, text } from "../base/dom.js";
 import { jsonOf } from "../base/json.js";
+import { ask } from "../base/rest.js";
 import { stepAt, stepsOf } from "../feed/recordedstory.js";
 import { toast } from "../shell/toasts.js";
 
@@ -12,7 +13,7 @@ const MARKS_MAX = 500;
 export async function startStory(bankStage) {
   const root = find("[data-story-recorded]");
   if (!root) return;
-  const response = await fetch(`${document.body.dataset.replay}events?kinds=mark&limit=${MARKS_MAX}`);
+  const response = await ask(`${document.body.dataset.replay}events?kinds=mark&limit=${MARKS_MAX}`);
   const steps = response.ok ? stepsOf((await jsonOf(response)).events) : [];
   if (steps.length === 0) return;
   const { store, shell, stage } = bankStage;

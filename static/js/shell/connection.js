@@ -90,6 +90,7 @@ export function startLive(path, { store, playback, narrate, openingQuery }) {
     wasSignedOut = true;
     live.restart();
   });
+  document.addEventListener("signed-out", () => live.signOut());
   addEventListener("pagehide", () => past.remember(progressOf(store.head)));
   live.watch(store.sample);
   live.connect();

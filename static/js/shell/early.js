@@ -67,3 +67,10 @@ for (const type of ["focusin", "pointerdown", "keydown", "input"]) {
     if (target.matches("input") && key !== "Enter" && !isRefocused) form.usedAt = performance.now();
   }, true);
 }
+
+// A script that did not arrive, or a failure that no part of the page has reported, leaves some controls dead.
+(() => {
+  const showFailure = () => document.querySelector("#failed")?.removeAttribute("hidden");
+  addEventListener("error", ({ target }) => target instanceof HTMLScriptElement && showFailure(), true);
+  addEventListener("unhandledrejection", showFailure);
+})();

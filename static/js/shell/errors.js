@@ -3,7 +3,7 @@
  * recovers from a trouble that may have caused it. The document then gets the event "recovered".
  */
 
-import { MAY_BE_DONE } from "../base/rest.js";
+import { MAY_BE_DONE, isProxysSignIn } from "../base/rest.js";
 import { activeFaults, leaderOf } from "../feed/select.js";
 import { isErrorStatus, isFromUser, isUnanswered } from "./pending.js";
 import { dropErrors, toast } from "./toasts.js";
@@ -34,7 +34,10 @@ export function startErrors() {
   document.addEventListener("htmx:after:request", (event) => {
     const { response, text, hx } = event.detail.ctx;
     const effect = response.status < 500 ? "Nothing was changed by this click." : adviceAfter(event);
-    if (!isErrorStatus(response.status)) failedUpdate?.remove();
+    if (isProxysSignIn(response.raw)) {
+      // A live page has a notice for it.
+      if (isFromUser(event) || !document.body.dataset.live) toast("You are signed out. Reload the page to sign in.", "bad");
+    } else if (!isErrorStatus(response.status)) failedUpdate?.remove();
     else if (!hx.redirect) report(event, causeIn(response, text), effect);
   });
   document.addEventListener("htmx:error", (event) => {

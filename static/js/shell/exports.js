@@ -2,6 +2,7 @@
 
 import { find, make, show, text } from "../base/dom.js";
 import { count } from "../base/format.js";
+import { ask, errorOf } from "../base/rest.js";
 
 const SECOND_US = 1_000_000;
 
@@ -30,8 +31,8 @@ export function startExports(store, form) {
   async function fetchExport() {
     fillRangeFields();
     text(statusLine, "Preparing the export…");
-    const response = await fetch(`${form.action}?${new URLSearchParams(new FormData(form))}`);
-    if (!response.ok) throw new Error((await response.json()).detail);
+    const response = await ask(`${form.action}?${new URLSearchParams(new FormData(form))}`);
+    if (!response.ok) throw await errorOf(response);
     return response;
   }
 

@@ -7,7 +7,7 @@
 
 import { findAll } from "../base/dom.js";
 import { morph } from "../base/morph.js";
-import { repeat } from "../base/rest.js";
+import { ask, repeat } from "../base/rest.js";
 
 const PAUSE_MS = 2_000;
 /** The pause is at least this many times as long as the last fetch took, to spare a busy site. */
@@ -64,7 +64,7 @@ export class FreshParts {
     const parts = () => findAll("[data-fresh]").filter(({ dataset }) => isDue[dataset.fresh]);
     if (!parts().some((part) => hasChanged || isInSight(part))) return;
     const [address, began] = [addressNow(), performance.now()];
-    const response = await fetch(address, { headers: { "X-Refresh": "parts" } });
+    const response = await ask(address, { headers: { "X-Refresh": "parts" } });
     if (!response.ok) throw new Error(`the site answered ${response.status}`);
     const page = new DOMParser().parseFromString(await response.text(), "text/html");
     this.tookMs = performance.now() - began;

@@ -2,6 +2,7 @@
 
 import htmx from "../../vendor/htmx.org/htmx.esm.min.js";
 import { morph } from "../base/morph.js";
+import { isProxysSignIn } from "../base/rest.js";
 import { isErrorStatus } from "./pending.js";
 
 /** The answer to a form may change the fields that it was sent with, but none that was edited since. */
@@ -15,7 +16,7 @@ export function startSwaps() {
   Object.assign(htmx.config, { defaultSwap: "innerMorph", defaultTimeout: 0, history: false });
   htmx.registerExtension("swaps", {
     htmx_before_swap(_, { ctx, tasks }) {
-      if (isErrorStatus(ctx.response.status)) return false;
+      if (isErrorStatus(ctx.response.status) || isProxysSignIn(ctx.response.raw)) return false;
       releaseFields(ctx);
       const address = ctx.hx.replaceurl ?? (ctx.replace && ctx.response.raw.url);
       if (address) history.replaceState(history.state, "", address);
