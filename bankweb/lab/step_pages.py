@@ -47,11 +47,6 @@ async def step(request: HttpRequest) -> HttpResponse:
     rule ``rule`` switched on again. :func:`_parse_board` explains the other parameters.
     """
     board, moves = _parse_board(request.GET), _parse_moves(request.GET)
-    if request.GET.get("amount"):  # the payment form of release 0.3
-        fields = {
-            name: request.GET.get(name, "").strip()[:9] for name in ("node", "payer", "payee", "amount")
-        }
-        return redirect(link(board, [*moves, "pay {node} {payer}-{payee} {amount}".format_map(fields)]))
     context: dict[str, Any] = {"mode": "sandbox", "shelf": shelf(), "engine": reverse("step-beats")}
     if not moves and not board.keys() & {"run", "search"}:
         if not board:
