@@ -18,14 +18,15 @@ _CODE: Final = re.compile(r"`[^`]*`")
 _LONG_FENCE: Final = "`" * 8
 
 
-def navigation() -> list[dict[str, str | list[str]]]:
-    """The manual's navigation menu: for each section of ``docs/index.md``, the pages that it links to."""
-    index = (project.folder() / "docs" / "index.md").read_text("utf-8")
-    sections: list[dict[str, str | list[str]]] = [{"Contents": "index.md"}]
-    for section in index.split("\n## ")[1:]:
-        title = section.partition("\n")[0]
-        sections.append({title: [_page_of(path) for path in _linked_from("docs/index.md", section)]})
-    return sections
+def navigation() -> list[dict[str, list[str]]]:
+    """The manual's navigation menu: the links of ``index.md``, and of each section of ``contents.md``."""
+    index, contents = (project.folder() / "docs" / name for name in ("index.md", "contents.md"))
+    sections = [f"Start here\n[](index.md){index.read_text('utf-8')}"]
+    sections += contents.read_text("utf-8").split("\n## ")[1:]
+    return [
+        {text.partition("\n")[0]: [_page_of(path) for path in _linked_from("docs/index.md", text)]}
+        for text in sections
+    ]
 
 
 def write(folder: Path) -> None:

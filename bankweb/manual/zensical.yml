@@ -1,4 +1,4 @@
-# build.py adds the navigation, which pages.py takes from docs/index.md.
+# build.py adds the navigation, which pages.py takes from docs/index.md and docs/contents.md.
 site_name: Paxos Bank manual
 use_directory_urls: false
 extra_css: [manual.css]

@@ -113,6 +113,7 @@ def test_a_package_copies_the_pages_that_it_came_with(tmp_path, monkeypatch):
 def test_a_broken_link_fails_the_build(tmp_path, monkeypatch, capfd, link):
     (tmp_path / "docs").mkdir()
     (tmp_path / "docs" / "index.md").write_text(f"# Contents\n\nSee [this]({link}).\n")
+    (tmp_path / "docs" / "contents.md").write_text("# All other pages\n")
     (tmp_path / "static").symlink_to(project.folder() / "static")
     monkeypatch.setattr(project, "folder", lambda: tmp_path)
     with pytest.raises(SystemExit, match=r"^1$"):
