@@ -32,6 +32,14 @@ It runs inside a transaction. If that transaction is rolled back, it may be call
 QUEUE_MAX: Final = 20_000
 """The maximum number of waiting writes. Further writes fail with :class:`StoreOverloadedError`."""
 GROUP_MAX: Final = 2_000
+LOCK: Final = int.from_bytes(b"writer")
+_TAKE_TURN: Final = (
+    f"SELECT set_config('idle_in_transaction_session_timeout', '10s', true), pg_advisory_xact_lock({LOCK})"
+)
+"""Makes the sites that share PostgreSQL write one group at a time, as SQLite does by itself.
+
+Groups lock their rows in any order, and would deadlock. The server ends the turn of a site that has frozen.
+"""
 _thread_state = threading.local()
 """Per-thread data. ``file_id`` is the device and inode of the SQLite file that the thread has opened."""
 
@@ -214,6 +222,9 @@ def _apply(group: list[_Write]) -> list[Any]:
         indexes_by_handler.setdefault(write.handler, []).append(index)
     results: list[Any] = [None] * len(group)
     with transaction.atomic():
+        if connection.vendor == "postgresql":
+            with connection.cursor() as cursor:
+                cursor.execute(_TAKE_TURN)
         for handler, indexes in indexes_by_handler.items():
             handler_results = handler([group[index].item for index in indexes])
             assert len(handler_results) == len(indexes), (

@@ -136,8 +136,8 @@ async def _send_transfer(request: HttpRequest) -> HttpResponse:
     if not form.is_valid():
         return render(request, template, {"form": form}, status=422)
     try:
-        highest, key = max(form.transfer()[::2]), form.cleaned_data["key"]
-        if last_account := await requests.last_account_below(highest, keys.owner_of(request), key):
+        records, key = [Record(form.transfer(), "form", "")], form.cleaned_data["key"]
+        if last_account := await requests.refuse_unknown_account(records, keys.owner_of(request), key):
             form.refuse_accounts_above(last_account)
             return render(request, template, {"form": form}, status=422)
         sent, is_repeated = await _pay(request, form)

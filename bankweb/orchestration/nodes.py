@@ -97,11 +97,17 @@ def cluster_rows() -> list[schemas.Cluster]:
 
 
 def best_node(cluster: ClusterId) -> NodeId:
-    """The leader of ``cluster``, or else its most up-to-date connected node."""
+    """The leader of ``cluster``, or else its most up-to-date connected node.
+
+    It is never a learner, or a node that has not told its role: that may have only the initial balances.
+    """
     row = cluster_row(topology().cluster_by_id[cluster])
     if row.leader:
         return row.leader
     reachable = [node for node in row.nodes if node.connected and node.state in REPORTED_STATES]
     if not reachable:
         raise Problem("unavailable", f"no node of cluster {cluster} is connected to the site")
-    return max(reachable, key=lambda node: (node.state == "up", node.applied)).id
+    with_data = [node for node in reachable if node.role not in ("learner", "")]
+    if not with_data:
+        raise Problem("unavailable", f"no connected node of cluster {cluster} has its data yet")
+    return max(with_data, key=lambda node: (node.state == "up", node.applied)).id

@@ -1,6 +1,7 @@
 """The calls that a program makes on a bank. :mod:`.dispatcher` carries them out, without a task for each."""
 
 import asyncio
+import contextlib
 import time
 from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from datetime import date
@@ -24,7 +25,15 @@ from consensus.client.dispatcher import NOT_RUNNING, Dispatcher
 from consensus.client.errors import ClientError, CrossClusterError, ReadError, UnknownAccountError
 from consensus.client.keyed_sessions import KeyedSessions, ask_leader
 from consensus.client.reads import WAIT_SHARE, PendingRead
-from consensus.client.results import UNKNOWN, UNKNOWN_ACCOUNT, BulkResult, ReadValues, TxResult, located
+from consensus.client.results import (
+    ABORTED,
+    UNKNOWN,
+    UNKNOWN_ACCOUNT,
+    BulkResult,
+    ReadValues,
+    TxResult,
+    located,
+)
 from consensus.client.session import OnDone, Pending, Session, complete_future
 from consensus.client.statement import Request, Statement
 from consensus.net.releases import is_mismatch
@@ -338,7 +347,7 @@ class BankClient:
         if not flat_legs:
             raise ValueError("legs: none were given")
         submit_nowait = self.submit_nowait if reference is None else self._submitter_with(reference)
-        if self._raises:
+        if self._raises and tx_id is None:  # a caller's id is sent anyway, so that it can never pay later
             half_s = self._timeout_s(deadline_s) / 2
             try:
                 await self._require_accounts(flat_legs[::2], half_s)
@@ -361,6 +370,9 @@ class BankClient:
             except asyncio.CancelledError:
                 self.dispatcher.record_as_unknown(tx_id, future)
                 raise
+            if result.outcome == ABORTED:
+                with contextlib.suppress(ReadError):  # the abort is raised below
+                    await self._require_accounts(flat_legs[::2], deadline_s)
         return checks.require_committed(result) if self._raises else result
 
     def _submitter_with(self, reference: str) -> Callable[..., TxId]:

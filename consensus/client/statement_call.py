@@ -1,6 +1,7 @@
 """Builds a statement: reads the account, and looks up its changes in the history, newest first. Internal."""
 
 import math
+import time
 from collections.abc import Awaitable, Callable
 from typing import Final
 
@@ -24,7 +25,7 @@ WHOLE_BULKS_LINES: Final = 10_000
 
 async def read_statement(client: Client, request: Request, read: Read) -> Statement:
     """Build the page of a statement that ``request`` asks for. ``read`` reads the account linearizably."""
-    account, cursor = request.account, request.cursor
+    account, cursor, read_ms = request.account, request.cursor, time.time_ns() // 1_000_000
     if cursor is None or not client.incarnation:
         values = checks.require_answered(await read())
         version, balance = values.values[account]
@@ -45,6 +46,8 @@ async def read_statement(client: Client, request: Request, read: Read) -> Statem
         page = period.with_opening(page, start.cursor.floor)
         if not changes.began_with_bank and not start.cursor.floor and page.opening_known:
             page = period.before_reset(page, began_ms)
+    if request.cursor is None:
+        page = period.unended(page, read_ms)
     return replace(page, history_begins=None if begins_ms is None else time_of(begins_ms))
 
 

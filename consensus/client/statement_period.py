@@ -107,6 +107,14 @@ class Period(NamedTuple):
             return replace(page, opening_known=False, opening_time=began)
         return page
 
+    def unended(self, page: Statement, read_ms: int) -> Statement:
+        """``page``, with each balance marked as unknown whose time had not come when the account was read."""
+        if read_ms < self.until_ms < math.inf and page.closing_known:
+            page = replace(page, closing_known=False, closing_time=time_of(read_ms))
+        if read_ms < self.since_ms and page.opening_known:
+            page = replace(page, opening_known=False, opening_time=time_of(read_ms))
+        return page
+
 
 def _or_now(time_ms: float) -> int:
     return int(time_ms) if time_ms < math.inf else time.time_ns() // 1_000_000

@@ -10,7 +10,7 @@ from contextlib import contextmanager, suppress
 
 import pytest
 
-from consensus.client import AbortedError, RefusedError, UnknownAccountError, connect
+from consensus.client import AbortedError, ClientError, RefusedError, UnknownAccountError, connect
 from consensus.node.access_stats import MARK_INTERVAL_US
 from tests.process.served import ROOT, runbank, until
 
@@ -68,6 +68,27 @@ def test_what_one_client_opens_is_an_account_for_the_site_and_for_every_other(ba
         with pytest.raises(UnknownAccountError):
             by_url.transfer(1, 11, 1)
         assert by_url.count_accounts() == 10
+
+
+def test_no_door_pays_an_id_that_it_had_refused_once_somebody_has_it(bank):
+    def send_bulk(receivers):
+        body = {"senders": [1] * len(receivers), "receivers": receivers, "amounts": [5] * len(receivers)}
+        return bank.rest("POST", "transactions/bulk/", body, **{"Idempotency-Key": str(receivers)})[1][
+            "statuses"
+        ]
+
+    with connect(bank.url) as by_url, connect(bank.folder) as direct:
+        ids = {client: client.new_tx_id() for client in (by_url, direct)}
+        for client, tx_id in ids.items():
+            with pytest.raises(UnknownAccountError):
+                client.transfer(1, 4, 5, tx_id=tx_id)
+        first = [send_bulk([4]), send_bulk([2, 4])]
+        direct.open_accounts(1)
+        for client, tx_id in ids.items():
+            with pytest.raises(ClientError):
+                client.transfer(1, 4, 5, tx_id=tx_id)
+        assert [send_bulk([4]), send_bulk([2, 4])] == first
+        assert direct.balance(4) == 0
 
 
 def test_after_a_reset_the_keys_of_an_opening_and_of_its_payments_answer_undone(bank):

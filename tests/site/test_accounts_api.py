@@ -286,3 +286,14 @@ async def test_listing_comes_from_the_leader_with_the_highest_ballot(site: Site,
     await site.get("/api/accounts/?to=3")
     assert nodes[2].received("accounts")
     assert not nodes[1].received("accounts")
+
+
+@pytest.mark.parametrize("path", ["/api/accounts/?to=2", "/api/accounts/summary/?to=2"])
+async def test_nodes_without_data_give_no_balances(site: Site, nodes: Workers, path: str) -> None:
+    from bankweb.orchestration.node_connections import connections
+
+    nodes[4].answers["summary"] = lambda **_: {"count": 0}
+    assert (await site.get(path)).status == 200
+    for node, role in ((1, "learner"), (2, "learner"), (3, "")):
+        connections().nodes[node].status["role"] = role
+    assert (await site.get(path)).status == 503

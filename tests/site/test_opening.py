@@ -140,12 +140,48 @@ async def test_pages_and_the_live_state_follow_the_reports_of_the_present_incarn
     await until(lambda: births.last_account() == 60 and "births" not in live_feed().state)
 
 
-async def test_a_payment_to_an_id_that_is_not_opened_yet_leaves_its_key_unused(site, bank):
-    async def pay():
-        return await site.post("/api/transactions/", {"sender": 1, "receiver": 61, "amount": 2}, headers=KEY)
+TYPO = {"sender": 1, "receiver": 61, "amount": 3}
+DOORS = pytest.mark.parametrize(
+    ("path", "body_of"), [("/api/transactions/", dict), ("/api/transactions/batch/", lambda each: [each])]
+)
 
-    refusal = await pay()
-    assert (refusal.status, refusal.json["retry"]) == (400, "no") and "outcome" not in refusal.json
+
+@DOORS
+async def test_request_that_named_no_account_stays_refused_and_a_corrected_one_may_use_its_key(
+    site, bank, path, body_of
+):
+    first = await site.post(path, body_of(TYPO), headers=KEY)
+    assert (await site.post(path, body_of(TYPO), headers=KEY)).json == first.json
     await site.post(URL)
-    assert (await pay()).json["id"] == (await pay()).json["id"]
-    assert (await site.get(f"{URL}61/")).json["balance"] == 2
+    again = await site.post(path, body_of(TYPO), headers=KEY)
+    assert [(each.status, each.json["retry"]) for each in (first, again)] == [(400, "no")] * 2
+    assert bank.balances[1] == 10
+    corrected = [await site.post(path, body_of(TYPO | {"receiver": 6}), headers=KEY) for _ in range(2)]
+    assert (await site.post(path, body_of(TYPO), headers=KEY)).status == 400
+    assert (await site.post(path, body_of(TYPO | {"receiver": 6}), headers=KEY)).json == corrected[0].json
+    assert (bank.balances[1], bank.balances[6]) == (7, 13)
+    assert (await site.post(path, body_of(TYPO), headers={"Idempotency-Key": "new"})).status == 200
+    assert bank.balances[61] == 3
+
+
+async def test_refusal_that_cannot_be_stored_is_not_final(site, monkeypatch):
+    from django.db import OperationalError
+
+    def fail(group):
+        raise OperationalError("database is locked")
+
+    monkeypatch.setattr("bankweb.store._apply", fail)
+    answer = await site.post("/api/transactions/", TYPO, headers=KEY)
+    assert (answer.status, answer.json["retry"]) == (503, "same_key")
+
+
+async def test_request_is_not_refused_if_its_repeat_has_overtaken_it_and_paid(site, bank):
+    async def count_and_be_overtaken(at_least):
+        del bank.count_accounts
+        await site.post(URL)
+        await site.post("/api/transactions/", TYPO, headers=KEY)
+        return 60
+
+    bank.count_accounts = count_and_be_overtaken
+    answer = await site.post("/api/transactions/", TYPO, headers=KEY)
+    assert (answer.json["outcome"], bank.balances[61]) == ("committed", 3)

@@ -319,3 +319,20 @@ async def test_key_is_claimed_again_in_the_commit_that_releases_it(
     assert (answer.status, answer.json.get("outcome")) == (200, "committed")
     assert (await site.post(URL, TRANSFER, headers=KEY_HEADER)).body == answer.body
     assert len(bank.submitted) == 1
+
+
+@pytest.mark.parametrize("limit", [2, 3, 10])
+async def test_payments_that_are_stored_while_a_page_is_read_are_listed_once(
+    site: Site, monkeypatch: pytest.MonkeyPatch, limit: int
+) -> None:
+    from bankweb.ledger.storage import stored
+    from bankweb.ledger.storage.unstored import unstored
+
+    ids = [(await site.post(URL, TRANSFER | {"amount": 1})).json["id"] for _ in range(5)]
+    pending_a_moment_ago = [await stored.find(each) for each in (ids[4], ids[1])]
+    monkeypatch.setattr(unstored(), "newest", lambda: pending_a_moment_ago)
+    listed, url = [], f"{URL}?limit={limit}"
+    while url:
+        page = (await site.get(url[url.index(URL) :])).json
+        listed, url = listed + [row["id"] for row in page["results"]], page["next"]
+    assert listed == ids[::-1]

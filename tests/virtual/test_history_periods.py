@@ -326,3 +326,18 @@ async def test_a_block_that_outlasts_its_file_still_tells_when_the_gap_before_it
         drop_oldest(bank, SimpleNamespace(choice=min))
         assert not (await client.statement(1)).complete
         assert (await client.statement(1, since=moment)).complete
+
+
+@on_virtual_bank(PAIR)
+async def test_a_balance_at_a_time_that_has_not_come_is_not_known(bank):
+    async with bank.client() as client:
+        start = await a_moment(bank)
+        await pay(client, 3)
+        present, end = await a_moment(bank), now(bank) + 10 * SECOND
+        paid = await client.balance(1) - START
+        running = await client.statement(1, since=start, until=end)
+        assert ends_of(running) == (0, True, paid, False) and present < running.closing_time <= now(bank)
+        assert ends_of(await client.statement(1, since=present, until=end)) == (paid, True, paid, False)
+        assert ends_of(await client.statement(1, since=end, until=end + SECOND)) == (paid, False, paid, False)
+        await asyncio.sleep(11)
+        assert ends_of(await client.statement(1, since=start, until=end)) == (0, True, paid, True)

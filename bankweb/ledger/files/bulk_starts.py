@@ -6,15 +6,12 @@ payment refuses it if a *rival*, a request with the same transfers, has started 
 one at a time, also across sites, so exactly one rival wins.
 """
 
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
-from django.db import connection
 from django.db.models import Max, Q, QuerySet
 
 from bankweb import store
 from bankweb.ledger.models import Bulk, BulkStart
-
-LOCK: Final = int.from_bytes(b"bulks")
 
 
 class Guard(NamedTuple):
@@ -31,16 +28,6 @@ class Guard(NamedTuple):
 
 async def last() -> int:
     return (await store.read(BulkStart.objects.aggregate, Max("id")))["id__max"] or 0
-
-
-def wait_for_other_sites() -> None:
-    """Take a PostgreSQL lock that keeps other sites from starting a request until this transaction ends.
-
-    SQLite needs no lock, since it has only one writer.
-    """
-    if connection.vendor == "postgresql":
-        with connection.cursor() as cursor:
-            cursor.execute("SELECT pg_advisory_xact_lock(%s)", [LOCK])
 
 
 def add(row: Bulk) -> None:

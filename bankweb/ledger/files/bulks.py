@@ -516,7 +516,6 @@ def _claim(attempts: list[tuple[_Request, str, str]]) -> list[Bulk | RivalError 
     An attempt consists of the request, the token of the task that would run it, and the user's name. Taking
     over writes the token into the row. The result is None for a key that has expired.
     """
-    bulk_starts.wait_for_other_sites()
     expired = _expired().exclude(id__in=[request.row.id for request, _, _ in attempts])
     _spend(expired.order_by("updated")[: EXPIRED_PER_REQUEST * len(attempts)])
     rows: list[Bulk | RivalError | None] = []

@@ -110,14 +110,16 @@ async def _page(filters: dict[str, Any], cursor: str, limit: int) -> Page:
     if account:
         return await _page_of_account(account, outcome, before_pk, limit)
     pending = [] if has_cursor else unstored().newest()
-    pending = [(record, at) for record, at in pending if outcome in ("", record.result.outcome)]
+    pending = [(record, at) for record, at in pending if outcome in ("", record.result.outcome)][:limit]
+    # One extra row shows whether there is a next page.
+    rows = await read(outcome_rows.page, before_pk, limit + 1, outcome)
+    if pending and rows:  # one that has a row on this page or a later one is listed there
+        listed = await read(outcome_rows.among, [record.tx for record, _ in pending], rows[0].pk, outcome)
+        pending = [(record, at) for record, at in pending if record.tx not in listed]
     pending = pending[: limit - 1]  # leave room for a stored row, which provides the next cursor
     room_left = limit - len(pending)
-    # One extra row shows whether there is a next page.
-    rows = await read(outcome_rows.page, before_pk, room_left + 1, outcome)
     next_cursor = str(rows[room_left - 1].pk) if len(rows) > room_left else ""
-    # If a transaction is both stored and pending, the pending record is the newer one.
-    written = [timed(row) for row in rows[:room_left] if unstored().find(row.tx) is None]
+    written = [_pending(row) or timed(row) for row in rows[:room_left]]
     return Page(await describe_as_of_now(pending + written, outcome), next_cursor)
 
 

@@ -68,8 +68,8 @@ class AccountStatement(BankView):
         """Every committed transfer of the account, however it was sent, newest first.
 
         On each page, `opening_balance`, the lines, and the gaps that are not brought forward add up to
-        `closing_balance`. New transfers do not shift the later pages. Where a gap hides the balance at an
-        end of the period, `opening_known` or `closing_known` is false.
+        `closing_balance`. New transfers do not shift the later pages. If an end of the period lies in a gap
+        or in the future, `opening_known` or `closing_known` is false.
 
         `references_missing` is true if the site's database does not answer, or lacks a line's payment.
 

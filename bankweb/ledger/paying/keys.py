@@ -96,6 +96,7 @@ async def claim(key: Key, items: Sequence[Record], *, keep: bool) -> tuple[Store
         Problem: the key belongs to another request, has expired, or could not be stored; nothing was done.
     """
     refusal = None
+    found: StoredClaim | Problem | None
     try:
         reservation, found = await _reserve_or_find(key, items, keep)
     except Problem as problem:  # the key is stored all the same, vacant, unless an earlier request has it
@@ -107,20 +108,34 @@ async def claim(key: Key, items: Sequence[Record], *, keep: bool) -> tuple[Store
         attempt = await _attempt(key, reservation, items)
         with _withdrawn_on_failure(attempt, reservation):
             found = await _write_claim(key, attempt)
-    if found is not None and found.is_new:
+    if isinstance(found, StoredClaim) and found.is_new:
         if refusal is not None:
             raise refusal
         lost_keys.watch().confirm(reservation.tx_ids[-1])
         return found, reservation
     reservation.drop()
-    if found is None:
-        raise spent_keys.problem()
+    if isinstance(found, Problem):
+        raise found
     if found.body_hash != key.digest:
         raise reused_problem()
     if _is_being_released(key):
         detail = "the first request with this Idempotency-Key did nothing; send it again in a second"
         raise Problem("unavailable", detail)
     return found, reservation
+
+
+async def refuse_for_good(key: Key) -> bool:
+    """Keep the request of ``key`` from ever running under it. Returns False if the key has been claimed."""
+    try:
+        if _is_being_released(key):
+            await unstored().flush()
+        return await writer().write(key_rows.refuse, key)
+    except StoreError as error:
+        raise _unstored_problem(error) from error
+
+
+def _unstored_problem(error: StoreError) -> Problem:
+    return Problem("unavailable", f"{error}; nothing was sent now, send it again unchanged")
 
 
 async def announce(items: Sequence[Record], *, keep: bool) -> Reservation:
@@ -156,7 +171,7 @@ def _withdrawn_on_failure(attempt: Claiming, reservation: Reservation) -> Iterat
             raise lost_keys.problem() from error
         if attempt.tx_ids:  # it may be stored despite the error, so its ids stay reserved until it is gone
             start(unstored().store(attempt, reservation.drop))
-        raise Problem("unavailable", f"{error}; nothing was sent now, send it again unchanged") from error
+        raise _unstored_problem(error) from error
 
 
 @contextlib.contextmanager
@@ -273,13 +288,17 @@ async def _read_claim(key: Key) -> StoredClaim | None:
     return None
 
 
-async def _write_claim(key: Key, attempt: Claiming) -> StoredClaim | None:
-    """Store a claim. Returns the claim that holds the key, or None if the key is spent."""
+async def _write_claim(key: Key, attempt: Claiming) -> StoredClaim | Problem:
+    """Store a claim. Returns the claim that holds the key, or the error if the key is spent."""
     was_being_released = _is_being_released(key)
     if was_being_released:
         unstored().retry()  # queues the release of the old claim now
     claim = await writer().write(key_rows.claim, attempt)
-    if was_being_released and claim and not claim.is_new and not _is_being_released(key):
+    if (
+        was_being_released
+        and isinstance(claim, StoredClaim)
+        and not (claim.is_new or _is_being_released(key))
+    ):
         # The writer may reorder writes within one commit, because it groups them by handler. The old claim
         # that was just found may therefore have been released right afterwards. That release is committed by
         # now, so a second attempt sees the true state of the key.

@@ -4,6 +4,7 @@ The bank validates transactions too, and aborts an invalid one with the reason `
 first gives an error that names the field, and does not use up a log slot.
 """
 
+from collections.abc import Sequence
 from typing import Any, Final
 
 from django.http import HttpRequest
@@ -128,22 +129,24 @@ async def read_records(request: HttpRequest, source: schemas.Source, key: str) -
     """The transaction in the body, or those of a batch: ``[…]`` or ``{"items": […]}``."""
     body, blank = read_json(request), Record((), source, actor_of(request), is_keyed=bool(key))
     records = await _check_all(body, blank, last_account=0)
-    highest = max(max(record.legs[::2]) for record in records)
-    if last_account := await last_account_below(highest, keys.owner_of(request), key):
+    if last_account := await refuse_unknown_account(records, keys.owner_of(request), key):
         return await _check_all(body, blank, last_account)  # it raises the error that names the field
     return records
 
 
-async def last_account_below(account: int, owner: str, key: str) -> int | None:
-    """None if ``account`` exists; otherwise the bank's highest account, for the message of the refusal.
+async def refuse_unknown_account(records: Sequence[Record], owner: str, key: str) -> int | None:
+    """If ``records`` name an account that does not exist, return the bank's highest one for the message.
 
-    It is also None if ``key`` has been used before. A retry must get its stored answer, even if a reset has
-    removed the account since.
+    The refusal is stored under ``key``, since a later repeat would pay whoever has been given the id by then.
+    A key that is in use is not refused: it must get its answer, even if a reset has removed the account.
     """
-    if account <= gateway().last_account or (key and await keys.find(owner, key)):
+    highest = max(max(record.legs[::2]) for record in records)
+    if highest <= gateway().last_account or (key and await keys.find(owner, key)):
         return None
-    last_account = await gateway().count_accounts(account)
-    return last_account if last_account < account else None
+    last_account = await gateway().count_accounts(highest)
+    if highest <= last_account or (key and not await keys.refuse_for_good(keys.Key.of(owner, key, records))):
+        return None
+    return last_account
 
 
 async def key_of(request: HttpRequest, *, is_bulk: bool = False) -> str:

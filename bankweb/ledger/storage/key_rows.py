@@ -1,7 +1,8 @@
 """Queries that claim, find and release Idempotency-Keys."""
 
 import zlib
-from typing import Final
+from itertools import compress
+from typing import Any, Final
 
 import msgspec
 from django.db import connection
@@ -11,6 +12,7 @@ from bankweb.ledger.models import Claim
 from bankweb.ledger.paying import lost_keys
 from bankweb.ledger.storage import references, spent_keys, stored_sessions
 from bankweb.ledger.storage.records import Claiming, StoredClaim, text_of_spans, tx_ids_of
+from bankweb.rest.problems import Problem, invalid
 
 _VACANT: Final = "[]"
 
@@ -26,53 +28,71 @@ _INSERT_CLAIM: Final = """
 """
 
 
-def claim(attempts: list[Claiming]) -> list[StoredClaim | None]:
-    """Claim each key that is new or vacant. Returns the claim that now holds it, or None if it is spent."""
+def claim(attempts: list[Claiming]) -> list[StoredClaim | Problem]:
+    """Claim each key that is new or vacant. Returns the claim that now holds it, or why nothing may."""
     now = timezone.now()
     created = connection.ops.adapt_datetimefield_value(now)
-    rows = [
-        (
-            each.actor,
-            each.key,
-            each.body_hash,
-            text_of_spans(each.tx_ids),
-            created,
-            each.incarnation or None,
-            each.bank,
-        )
-        for each in attempts
-    ]
     actors, keys = {attempt.actor for attempt in attempts}, {attempt.key for attempt in attempts}
     # The index begins with the actor. Without that condition, the database would read every key.
     which = f"actor IN ({', '.join(['%s'] * len(actors))}) AND key IN ({', '.join(['%s'] * len(keys))})"
     with connection.cursor() as cursor:
+        refusals = _refusals(cursor, attempts)
+        rows = [
+            (*_content(each), created, each.incarnation or None, each.bank)
+            for each, refusal in zip(attempts, refusals, strict=True)
+            if refusal is None
+        ]
         cursor.executemany(_INSERT_CLAIM, rows)
         cursor.execute(
             f"SELECT id, actor, key, body_hash, tx_ids FROM ledger_claim WHERE {which}", [*actors, *keys]
         )
         id_by_content = {held[1:]: held[0] for held in cursor.fetchall()}
-        spent = spent_keys.among_with(cursor, (row[:2] for row in rows))
-        new = [
-            attempt
-            for attempt, row in zip(attempts, rows, strict=True)
-            if row[:2] not in spent and row[:4] in id_by_content
-        ]
-        lost_keys.store_ids(cursor, _last_ids(new))
-    claims: list[StoredClaim | None] = []
-    for attempt, row in zip(attempts, rows, strict=True):
-        if row[:2] in spent:
-            Claim.objects.filter(actor=attempt.actor, key=attempt.key).delete()
-            claims.append(None)
-        elif (row_id := id_by_content.get(row[:4])) is not None:
-            claims.append(
-                StoredClaim(
-                    row_id, True, *row[:3], attempt.tx_ids, None, now, attempt.incarnation, attempt.bank
+        claims: list[StoredClaim | Problem] = []
+        new = []
+        for each, refusal in zip(attempts, refusals, strict=True):
+            content = _content(each)
+            if refusal is not None:
+                claims.append(refusal)
+            elif row_id := id_by_content.get(content):
+                new.append(each)
+                claims.append(
+                    StoredClaim(
+                        row_id, True, *content[:3], each.tx_ids, None, now, each.incarnation, each.bank
+                    )
                 )
-            )
-        else:
-            claims.append(_earlier_claim(Claim.objects.get(actor=attempt.actor, key=attempt.key)))
+            else:
+                claims.append(_earlier_claim(Claim.objects.get(actor=each.actor, key=each.key)))
+        lost_keys.store_ids(cursor, _last_ids(new))
     _insert_references(new)
     return claims
+
+
+def _content(attempt: Claiming) -> tuple[str, str, str, str]:
+    return attempt.actor, attempt.key, attempt.body_hash, text_of_spans(attempt.tx_ids)
+
+
+def _refusals(cursor: Any, attempts: list[Claiming]) -> list[Problem | None]:
+    """For each attempt, the error if its key is spent, for all requests or for this one."""
+    keys = [(each.actor, each.key) for each in attempts]
+    requests = [spent_keys.of_refusal(each.actor, each.key, each.body_hash) for each in attempts]
+    spent = spent_keys.among_with(cursor, keys + requests)
+    return [
+        spent_keys.problem() if key in spent else _refused_problem() if request in spent else None
+        for key, request in zip(keys, requests, strict=True)
+    ]
+
+
+def _refused_problem() -> Problem:
+    detail = "this request was refused before, when one of its accounts did not exist, and stays refused"
+    return invalid("Idempotency-Key", f"{detail}; check the accounts, and send it under a new key")
+
+
+def refuse(requests: list[tuple[str, str, str]]) -> list[bool]:
+    """Keep each ``(owner, key, hash of the body)`` from ever being claimed. False if the key is in use."""
+    are_refused = [find_claim(owner, key) is None for owner, key, _ in requests]
+    refused = {spent_keys.of_refusal(*each) for each in compress(requests, are_refused)}
+    spent_keys.add(refused - spent_keys.among(refused))
+    return are_refused
 
 
 def _last_ids(attempts: list[Claiming]) -> list[tuple[str, int]]:

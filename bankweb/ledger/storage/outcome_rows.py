@@ -192,10 +192,14 @@ def steps(tx: str) -> bytes | None:
 
 
 def page(before: int, limit: int, outcome: str = "") -> Sequence[Kept]:
-    rows = Kept.objects.filter(pk__lt=before).defer("steps")
-    if outcome:
-        rows = rows.filter(outcome=outcome)
-    return list(rows.order_by("-pk")[:limit])
+    rows = Kept.objects.filter(outcome=outcome) if outcome else Kept.objects.all()
+    return list(rows.filter(pk__lt=before).defer("steps").order_by("-pk")[:limit])
+
+
+def among(txs: Sequence[str], last_pk: int, outcome: str) -> set[str]:
+    """Those of ``txs`` that :func:`page` lists from the row ``last_pk`` down."""
+    rows = Kept.objects.filter(tx__in=txs).values_list("tx", "pk", "outcome")
+    return {tx for tx, pk, stored in rows if pk <= last_pk and outcome in ("", stored)}
 
 
 def final_bodies(txs: Sequence[str]) -> dict[str, bytes]:

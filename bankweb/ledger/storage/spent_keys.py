@@ -1,6 +1,7 @@
 """Remembers a hash of each Idempotency-Key whose answer has been deleted, so that the key never pays again.
 
-A key is stored with its answer for a day. The transaction that deletes that row adds the hash.
+A key is stored with its answer for a day. The transaction that deletes that row adds the hash. A request that
+names an account that does not exist leaves a hash too (:func:`of_refusal`).
 
 A hash includes the owner's id. So one that a backup has brought from another database has a prefix that names
 that database, and a key is also looked for under the ids that its owner had there.
@@ -34,6 +35,11 @@ def of_bulk(owner: str, text: str) -> OwnedKey:
     The added prefix contains a line break, which no Idempotency-Key can contain.
     """
     return owner, f"bulk\n{text}"
+
+
+def of_refusal(owner: str, text: str, body_hash: str) -> OwnedKey:
+    """The form in which a key is spent for one refused request, and stays free for any other."""
+    return owner, f"refused {body_hash}\n{text}"
 
 
 def _hash_of(key: OwnedKey) -> bytes:

@@ -153,9 +153,11 @@ class LocalBackend:
         with _backend_errors():
             for cluster in self._topology.clusters:
                 await self._wait_caught_up(cluster.members)
-                reply_by_node = await self._admin.ask(cluster.members, "summary", **account_range)
+                statuses = await self._admin.statuses(cluster.members)
+                with_data = [node for node, status in statuses.items() if status["role"] != "learner"]
+                reply_by_node = await self._admin.ask(with_data, "summary", **account_range)
                 if not reply_by_node:
-                    raise BackendError(f"no node of cluster {cluster.id} answers")
+                    raise BackendError(f"no node of cluster {cluster.id} answers with its data")
                 most_up_to_date = max(reply_by_node.values(), key=lambda reply: int(reply["applied"]))
                 cluster_summaries.append(most_up_to_date)
         non_empty_summaries = [summary for summary in cluster_summaries if summary["count"]]
