@@ -44,7 +44,7 @@ class Run:
         self.is_live = row["bank"] == SHOWN
         self.across_pct: float = row["result"].get("cross_shard_pct") or 0.0
         # The result names a temporary copy of the file, and lacks the parameters of later releases.
-        self.parameters = {"transfer_seed": 0, **self.figures.parameters}
+        self.parameters = {"transfer_seed": 0, "bill_pct": 0.0, **self.figures.parameters}
         self.parameters["transfer_seed"] = self.parameters["transfer_seed"] or self.parameters.get("seed", 0)
         self.parameters.pop("dry_run", None)  # a run with a rate was none
         if self.figures.replayed:
@@ -88,9 +88,9 @@ class Run:
             return f"the mix {self.parameters['mix']}"
         if self.parameters.get("read_pct") == 100:
             return "only reads"
-        return (
-            "transfers among communities" if self.parameters.get("population") == COMMUNITIES else TRANSFERS
-        )
+        if self.parameters.get("population") != COMMUNITIES:
+            return TRANSFERS
+        return "transfers among communities" + " with shared bills" * bool(self.parameters["bill_pct"])
 
     @property
     def disturbance(self) -> str:

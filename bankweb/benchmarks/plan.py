@@ -99,6 +99,8 @@ def _placeholders(load: BenchOptions) -> dict[str, str]:
         placeholders["duration"] = "until they end"
     if load.population == COMMUNITIES:
         placeholders["cross_shard"] = "by the placement"
+    if load.population != COMMUNITIES or load.bulk:
+        placeholders["bills"] = "none in bulks" if load.bulk else "with communities only"
     if load.distribution != ZIPF:
         placeholders["skewness"] = "with zipf only"
     if load.mix not in (TRANSFERS, CONFIGURABLE_WORKLOAD):

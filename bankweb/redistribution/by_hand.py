@@ -6,6 +6,7 @@ partitioner's steps.
 A graph can also come from the bank's traffic (``account=N``, or ``account=`` for the busiest account) or from
 an uploaded file. Both redirect to such a URL, in which ``accounts`` names the vertices and ``clusters`` the
 two sides. ``unweighted`` says that the file's vertices had different weights, which a URL cannot hold.
+``without`` lists accounts that belong to the nets, but are not among the vertices.
 """
 
 import asyncio
@@ -145,9 +146,10 @@ async def _query_of_traffic(account: str) -> dict[str, str]:
             raise ValueError(f"Too few accounts have traded around {whom} lately. Run a load, and try again.")
         sides = [pair.index(blocks[vertex]) for vertex in vertices]
         clusters = ",".join(str(bank.placement.clusters[block]) for block in pair)
-        return _query(vertices, sides, traffic.nets_among(vertices)[: small_graph.NETS_MAX]) | {
-            "clusters": clusters
-        }
+        query = _query(vertices, sides, traffic.nets_among(vertices)[: small_graph.NETS_MAX])
+        if left_out := traffic.left_out_of(vertices):
+            query["without"] = ",".join(str(vertex + 1) for vertex in left_out[: small_graph.VERTICES_MAX])
+        return query | {"clusters": clusters}
 
     return await asyncio.to_thread(cut_out)
 

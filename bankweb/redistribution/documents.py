@@ -52,7 +52,9 @@ def summary(row: Redistribution) -> schemas.Redistribution:
         before=figures.before,
         predicted=figures.predicted,
         observed=figures.observed,
-        speedup=ascribed_speedup(row.before, row.predicted, row.observed),
+        speedup=None
+        if "benchmark" in row.options
+        else ascribed_speedup(row.before, row.predicted, row.observed),
         costs=figures.costs,
         state=state,
         step=step,

@@ -1,8 +1,9 @@
 """Demonstration traffic, which the site sends for a redistribution if the bank has too little to plan from.
 
 The pages call it *trial transfers*. Accounts trade mostly within fixed groups (communities), so that a plan
-has something to find. The site sends the transfers itself, so they start at once and end when the site does.
-They are zero transfers, which take the rounds of a payment, but change and lock no account.
+has something to find. Some are shared bills, with three or four accounts. The site sends the transfers
+itself, so they start at once and end when the site does. They are zero transfers, which take the rounds of a
+payment, but change and lock no account.
 
 The traffic pauses while the planner needs the processor, and slows down while the site is overloaded. It
 stops while a cluster is down, and if the planner has seen none of it for 20 seconds.
@@ -20,6 +21,7 @@ from bankweb.orchestration import births
 from bankweb.orchestration.bank import topology
 from bankweb.redistribution.traffic import GOOD_TRANSFERS_PER_ACCOUNT, gatherer, loads, now_ms
 from bankweb.runs.jobs import Jobs
+from consensus.benchmark.parameters import BILL_PCT
 from consensus.client.bank import BankClient
 from consensus.client.errors import ClientError
 from consensus.client.results import COMMITTED, REFUSED, UNKNOWN, TxResult
@@ -71,18 +73,20 @@ class ZeroSender:
         self._client = client
         self._held: dict[AccountId, asyncio.Event] = {}
 
-    async def send(self, payer: AccountId, payee: AccountId) -> TxResult:
-        client, held = self._client, self._held
-        while release := held.get(payer) or held.get(payee):
+    async def send(self, payer: AccountId, *payees: AccountId) -> TxResult:
+        client, held, accounts = self._client, self._held, (payer, *payees)
+        while release := next((held[account] for account in accounts if account in held), None):
             await release.wait()
-        is_across = client.owner_of(payer) != client.owner_of(payee)
+        is_across = any(client.owner_of(payer) != client.owner_of(payee) for payee in payees)
         if is_across:
-            held[payer], held[payee] = asyncio.Event(), asyncio.Event()
-        result = await client.submit((payer, 0, payee, 0), tx_id=client.new_tx_id(ambient=True))
+            held |= {account: asyncio.Event() for account in accounts}
+        legs = tuple(each for account in accounts for each in (account, 0))
+        result = await client.submit(legs, tx_id=client.new_tx_id(ambient=True))
         if is_across:
             self._release(payer)
             delay_s = UNLOCK_SHARE * result.latency_ms / 1_000
-            asyncio.get_running_loop().call_later(delay_s, self._release, payee)
+            for payee in payees:
+                asyncio.get_running_loop().call_later(delay_s, self._release, payee)
         return result
 
     def _release(self, account: AccountId) -> None:
@@ -195,5 +199,5 @@ def _transfers(accounts: int) -> Iterator[list[int]]:
     # A plan must not be measured with the very transfers that it was made from.
     traffic.reseed(secrets.randbits(32))
     while True:
-        pairs = traffic.transfers(1_024).accounts.reshape(-1, 2).astype("int64")
-        yield from (pairs * accounts // traders + 1).tolist()
+        for row in traffic.transfers(1_024, BILL_PCT).rows():
+            yield [trader * accounts // traders + 1 for trader in row]

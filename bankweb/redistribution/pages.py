@@ -367,10 +367,13 @@ def _state_context(row: Redistribution) -> dict[str, Any]:
     # A benchmark gives the rates itself. Two that the moves do not explain would read as their gain.
     with_rates = "benchmark" not in row.options and (row.ended is None or summary.speedup is not None)
     differs = why_not_as_predicted(row.before, row.predicted, row.observed, row.total - row.moved)
+    picture = records.unpacked(row.picture) if row.picture and row.total else {}
     return {
+        "division": picture.get("division"),
+        "has_foreign_steps": bool(picture.get("search")),
         "row": members(summary),  # the page also embeds it as JSON
         "over": row.ended is not None or (row.status == PLANNED and not summary.continues),
-        "differs": differs,
+        "differs": [] if "benchmark" in row.options else differs,
         "had_no_load": row.status == DONE and row.purpose != MOVE and row.moved and not observed,
         "headline": how_it_went(row.before, row.predicted, row.observed, is_cut_short=row.is_cut_short),
         "figures": known,

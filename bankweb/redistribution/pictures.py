@@ -32,6 +32,7 @@ REUSE_PER_TRANSACTION_S: Final = 30e-6
 A picture of many transactions changes slowly, and computing it slows the load that it shows.
 """
 PARTNERS_MAX: Final = 30
+NETS_MAX: Final = 60
 BATCHES_MAX: Final = 2_000
 
 
@@ -181,10 +182,12 @@ async def batches(row: Redistribution, after: int = 0) -> schemas.MoveBatches:
 
 async def account(number: AccountId, limit: int = PARTNERS_MAX) -> schemas.AccountPartners:
     """An account's most frequent recent partners. Raises a Problem (404) if there is no such account."""
+    from consensus.redistribution.nets import heaviest  # it needs NumPy
+
     traffic = gatherer()
     placement = traffic.placement
     await traffic.gather_for(number)
-    sample = await traffic.recent_transactions()
+    sample = await traffic.recent_transactions_of(number)
     partners = await asyncio.to_thread(sample.partners, number - 1, placement.accounts)
     name_of = await asyncio.to_thread(names)
     return schemas.AccountPartners(
@@ -192,6 +195,8 @@ async def account(number: AccountId, limit: int = PARTNERS_MAX) -> schemas.Accou
         name=name_of.get(number),
         cluster=placement.owner(number),
         partner_count=len(partners),
+        transactions=sample.count,
+        nets=msgspec.convert(await asyncio.to_thread(heaviest, sample, NETS_MAX), list[schemas.Net]),
         partners=[
             {
                 "account": vertex + 1,

@@ -5,6 +5,8 @@ Account ids begin at 1, but a sample of traffic numbers the accounts from 0.
 
 import asyncio
 from collections import Counter
+from collections.abc import Callable
+from itertools import chain
 from typing import Any, Final
 
 from bankweb.orchestration.bank import topology
@@ -67,9 +69,9 @@ async def explain_staying(row: Redistribution, account: AccountId) -> dict[str, 
     The counts come from :meth:`bankweb.redistribution.traffic.Gatherer.recent_transactions`. The result has:
 
     * ``account`` and its ``cluster``.
-    * ``clusters``: for each ``cluster``, the number of ``transactions`` with partners that will be there
+    * ``clusters``: for each ``cluster``, the number of ``transactions`` with a partner that will be there
       after the plan, or are there now if it has ended. The highest count comes first.
-    * ``transactions``: the sum of these counts.
+    * ``transactions``: all its transactions. One with several partners may count for several clusters.
     * ``best``: true if no other cluster has a higher count than the account's own.
 
     Raises:
@@ -77,14 +79,18 @@ async def explain_staying(row: Redistribution, account: AccountId) -> dict[str, 
     """
     traffic = gatherer()
     await traffic.gather_for(account, fresh_s=FRESH_S)
-    sample = await traffic.recent_transactions()
-    partners = await asyncio.to_thread(sample.partners, account - 1, traffic.placement.accounts)
+    sample = await traffic.recent_transactions_of(account)
     moves_to_come = documents.moves(row) if row.ended is None else []
     target_by_account = {move.account: move.target for move in moves_to_come}
-    count_by_cluster: Counter[int] = Counter()
-    for partner, count in partners:
-        cluster_after_plan = target_by_account.get(partner + 1, traffic.placement.owner(partner + 1))
-        count_by_cluster[cluster_after_plan] += count
+
+    def clusters_of_partners(accounts: list[int]) -> set[ClusterId]:
+        return {
+            target_by_account.get(each, traffic.placement.owner(each)) for each in accounts if each != account
+        }
+
+    count_by_cluster = await asyncio.to_thread(
+        lambda: Counter(chain.from_iterable(map(clusters_of_partners, sample.transactions())))
+    )
     own_cluster = traffic.placement.owner(account)
     # Highest count first; in a tie, the account's own cluster comes first.
     ranking = sorted(count_by_cluster.items(), key=lambda item: (-item[1], item[0] != own_cluster, item[0]))
@@ -93,7 +99,7 @@ async def explain_staying(row: Redistribution, account: AccountId) -> dict[str, 
         "account": account,
         "cluster": own_cluster,
         "clusters": [{"cluster": cluster, "transactions": count} for cluster, count in ranking],
-        "transactions": sum(count_by_cluster.values()),
+        "transactions": sample.count,
         "best": best_cluster == own_cluster,
     }
 
@@ -102,15 +108,12 @@ async def cross_cluster_counts(account: AccountId) -> tuple[int, int]:
     """How many recent transactions of ``account`` cross clusters, in the initial and current placement."""
     traffic = gatherer()
     await traffic.gather_for(account)
-    sample = await traffic.recent_transactions()
-    partners = await asyncio.to_thread(sample.partners, account - 1, traffic.placement.accounts)
-    home_of = traffic.placement.home
-    initial_cluster, current_cluster = home_of(account), traffic.placement.owner(account)
-    initial_count = sum(count for partner, count in partners if home_of(partner + 1) != initial_cluster)
-    current_count = sum(
-        count for partner, count in partners if traffic.placement.owner(partner + 1) != current_cluster
-    )
-    return initial_count, current_count
+    sample, placement = await traffic.recent_transactions_of(account), traffic.placement
+
+    def crossing(cluster_of: Callable[[AccountId], object]) -> int:
+        return sum(len(set(map(cluster_of, accounts))) > 1 for accounts in sample.transactions())
+
+    return await asyncio.to_thread(lambda: (crossing(placement.home), crossing(placement.owner)))
 
 
 async def _describe_partners(plan: dict[str, Any], moves: list[Move], index: int) -> list[dict[str, Any]]:

@@ -251,7 +251,10 @@ class Redistribution(Body):
     observed: Annotated[Figures | None, about("Measured in the seconds after the last move.")]
     speedup: Annotated[
         float | None,
-        about("The `observed` throughput divided by that `before`; null unless the moves explain it."),
+        about(
+            "The `observed` throughput divided by that `before`; "
+            "null unless the moves explain it, and for the plan of a benchmark, which has its own `ratio`."
+        ),
     ]
     costs: Annotated[Costs | None, about("Null before the first move.")]
     state: Annotated[State, about("How far it has come.")]
@@ -314,6 +317,13 @@ class PartitionerLevels(Body):
     ]
 
 
+class Net(Body):
+    """A set of accounts, and the number of transactions that had exactly these."""
+
+    accounts: list[int]
+    transactions: int
+
+
 class Picture(Body, kw_only=True):
     """Accounts as dots. `dots`, `owners`, `targets`, `groups` and `loads` have an item for each dot."""
 
@@ -334,7 +344,11 @@ class Picture(Body, kw_only=True):
         list[int], about("Each dot's group of trading partners; 0 is the largest, and -1 is none.")
     ]
     loads: Annotated[list[int], about("Transactions in the window.")]
-    ties: Annotated[list[list[int]], about("Random transactions of the window, as two indexes into `dots`.")]
+    ties: Annotated[list[list[int]], about("Random transactions, each as two or more indexes into `dots`.")]
+    lens: Annotated[list[Net], about("All nets inside one group.")] = field(default_factory=list)
+    cut_nets: Annotated[list[Net], about("The heaviest that cross clusters, after the plan if any.")] = field(
+        default_factory=list
+    )
     group_count: int
     inside_pct: Annotated[float | None, about("Percent of the transactions that stay inside a group.")]
     transactions: int
@@ -445,7 +459,7 @@ class Headline(Body):
 
 
 class TrafficNow(Body):
-    ties: Annotated[list[list[int]], about("Random transactions: [account, account, cluster, cluster].")]
+    ties: Annotated[list[list[int]], about("Random transactions: the accounts, then the cluster of each.")]
     cross_shard_pct: float | None
     transactions: int
     span_s: Annotated[float, about("The period of these figures.")]
@@ -470,6 +484,8 @@ class AccountPartners(Body):
     name: Annotated[str | None, about("What a replayed file calls it.")]
     cluster: int
     partner_count: int
+    transactions: Annotated[int, about("Its transactions of the last ten minutes.")]
+    nets: Annotated[list[Net], about("The heaviest of its nets.")]
     partners: Annotated[list[Document], about("Each has account, name, cluster, transactions.")]
 
 

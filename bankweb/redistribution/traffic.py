@@ -202,19 +202,14 @@ class Gatherer(Listener):
         return self.figures_of(sample) if sample.count else None
 
     def ties_of(self, sample: Sample, most: int) -> list[list[int]]:
-        """Up to ``most`` random pairs of accounts that trade in ``sample``, for the lines on the map.
+        """Up to ``most`` random transactions of ``sample``, for the map.
 
-        Each row has the two accounts, and then the two clusters that own them now.
+        Each row has the accounts, and then the cluster that now owns each of them.
         """
         import numpy as np
 
-        from consensus.redistribution.partitioner.groups import pairs_of
-
-        pairs = np.column_stack(pairs_of(sample))
-        pairs = pairs[np.random.default_rng().permutation(len(pairs))[:most]]
-        owners = np.array(self.placement.clusters)[self.placement.blocks[pairs]]
-        ties: list[list[int]] = np.column_stack((pairs + 1, owners)).tolist()
-        return ties
+        drawn = sample.reordered(np.random.default_rng().permutation(sample.count)[:most])
+        return [[*accounts, *map(self.placement.owner, accounts)] for accounts in drawn.transactions()]
 
     def figures_of(self, sample: Sample) -> dict[str, Any]:
         placement = self.serving()
@@ -302,6 +297,11 @@ class Gatherer(Listener):
         at_ms = now_ms()
         span_s = min(PARTNERS_SPAN_S, (at_ms - loads().reset_ms) / 1_000)
         return await asyncio.to_thread(self.traffic.since, at_ms, span_s)
+
+    async def recent_transactions_of(self, account: AccountId) -> Sample:
+        from consensus.redistribution.nets import around  # it needs NumPy
+
+        return await asyncio.to_thread(around, await self.recent_transactions(), account)
 
     async def recent_access_counts(self) -> Ints:
         """An array with the number of accesses to each account in the last :data:`RECENT_S` seconds."""

@@ -19,6 +19,7 @@ import random
 from collections import defaultdict, deque
 from collections.abc import Callable
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import Final
 
 import numpy as np
@@ -49,6 +50,8 @@ KINDS: Final = tuple(_EXPONENT_BY_KIND)
 A kind's index is part of its random seed, so reordering the kinds would change the generated transfers.
 """
 PAYEES_MAX: Final = 7
+BILL_PAYEES: Final = (2, 3)
+"""The fewest and the most payees of a shared bill."""
 PICK_ATTEMPTS_MAX: Final = 8
 SEED_MODULUS: Final = 2**64
 """Seeds are taken modulo this number, because NumPy does not accept negative seeds."""
@@ -72,6 +75,11 @@ class Transfers:
 
     start: NDArray[np.int64]
     accounts: NDArray[np.int32]
+
+    def rows(self) -> list[list[int]]:
+        """The accounts of each transaction, each of them once."""
+        accounts = self.accounts.tolist()
+        return [list(dict.fromkeys(accounts[start:end])) for start, end in pairwise(self.start.tolist())]
 
 
 class Traffic:
@@ -101,12 +109,16 @@ class Traffic:
         # The final 1 makes the sequence differ from the constructor's, even with the same seed.
         self._rng = np.random.default_rng([seed % SEED_MODULUS, KINDS.index(self.kind), 1])
 
-    def transfers(self, count: int) -> Transfers:
+    def transfers(self, count: int, bill_pct: float = 0.0) -> Transfers:
+        """Draw ``count`` transactions. About ``bill_pct`` percent are shared bills, with several payees."""
         rng = self._rng
         payers = self._pick_by_activity(count)
         payee_counts = np.ones(count, dtype=np.int64)
         if self.kind == "multi":
             payee_counts = rng.integers(1, PAYEES_MAX + 1, count)
+        elif bill_pct:
+            is_bill = 100 * rng.random(count) < bill_pct
+            payee_counts[is_bill] = rng.integers(*BILL_PAYEES, is_bill.sum(), endpoint=True)
         # The next three arrays have one element per payee.
         repeated_payers = np.repeat(payers, payee_counts)
         stays_inside = np.repeat(rng.random(count) < self._inside_share, payee_counts)
@@ -189,26 +201,26 @@ class TransferSampler:
     ``seed`` is that of the transfers.
     """
 
-    def __init__(self, accounts: int, people: int, seed: int) -> None:
+    def __init__(self, accounts: int, people: int, seed: int, bill_pct: float = 0.0) -> None:
+        self._bill_pct = bill_pct
         self._traffic = Traffic("planted", accounts, seed=people)  # communities of equal size
         self._traffic.reseed(seed)
         self._queue_by_cluster: defaultdict[ClusterId | None, deque[list[int]]] = defaultdict(deque)
 
-    def pair(self, cluster: ClusterId, home: OwnerLookup) -> list[int]:
-        """Return a payer and a payee, numbered from 0.
+    def accounts(self, cluster: ClusterId, home: OwnerLookup) -> list[int]:
+        """Return a payer and its payees, numbered from 0.
 
         The payer is normally in ``cluster``, according to ``home``. But if the queue of ``cluster`` is empty
-        and another queue is too long, the pair comes from that other queue.
+        and another queue is too long, they come from that other queue.
         """
         queue = self._queue_by_cluster[cluster]
         while not queue:
             longest_queue = max(self._queue_by_cluster.values(), key=len)
             if len(longest_queue) > WAITING_MAX:
                 return longest_queue.popleft()
-            for pair in self._traffic.transfers(BATCH_SIZE).accounts.reshape(-1, 2).tolist():
-                if pair[0] != pair[1]:
-                    # pair[0] is the payer. The bank numbers its accounts from 1.
-                    self._queue_by_cluster[home(pair[0] + 1)].append(pair)
+            for row in self._traffic.transfers(BATCH_SIZE, self._bill_pct).rows():
+                # row[0] is the payer. The bank numbers its accounts from 1.
+                self._queue_by_cluster[home(row[0] + 1)].append(row)
         return queue.popleft()
 
 
@@ -238,9 +250,9 @@ class CommunityGenerator:
         return self._read_share > 0 and self._random() < self._read_share
 
     def account(self) -> AccountId:
-        return self._crowd.pair(self._cluster, self._home)[0] + 1
+        return self._crowd.accounts(self._cluster, self._home)[0] + 1
 
-    def legs(self) -> tuple[int, int, int, int]:
-        payer, payee = self._crowd.pair(self._cluster, self._home)
+    def legs(self) -> tuple[int, ...]:
+        payer, *payees = self._crowd.accounts(self._cluster, self._home)
         amount = 1 + int(self._random() * self._amount_max)
-        return (payer + 1, -amount, payee + 1, amount)
+        return (payer + 1, -amount * len(payees), *(each for payee in payees for each in (payee + 1, amount)))

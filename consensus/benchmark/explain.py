@@ -592,6 +592,8 @@ def describe_load(load: BenchOptions, with_mix: bool = True) -> str:
         sentences.append(_describe_mix(load))
     if load.population == COMMUNITIES:
         sentences.append("Each account pays a few others again and again.")
+        if load.bill_pct:
+            sentences.append(f"{load.bill_pct:g} % of the transfers pay two or three accounts at once.")
     elif load.distribution in DISTRIBUTION_SENTENCES:
         sentences.append(DISTRIBUTION_SENTENCES[load.distribution])
     return " ".join(sentences)

@@ -74,6 +74,7 @@ class BenchOptions(msgspec.Struct, frozen=True):
     node_delay_ms: float = _default("node_delay_ms")
     cluster_delay_ms: float = _default("cluster_delay_ms")
     transfer_seed: int = _default("transfer_seed")
+    bill_pct: float = _default("bill_pct")
 
     def check(self) -> None:
         for field, parameter in LOAD_PARAMETERS.items():
@@ -156,6 +157,8 @@ def build_options(given: Mapping[str, Any]) -> BenchOptions:
         values["bulk"] = min(EPOCH_BULK, BULK_IN_FLIGHT_MAX // max(given.get("clients") or 1, 1))
     if values.get("bulk") and given.get("clients") is None:
         values["clients"] = max(BULK_CLIENTS, values.get("generators", 1), values.get("connections", 0))
+    if values.get("bulk") or values["replay"] or "population" not in values:
+        values["bill_pct"] = 0.0  # only communities share bills, and a bulk cannot hold one
     if given.get("sweep") and given.get("rate") is None:
         # A sweep first measures the maximum throughput, with no rate limit, and derives its rates from that.
         values["rate"] = 0.0

@@ -15,6 +15,8 @@ from consensus.benchmark.workloads import WORKLOADS
 from consensus.files import numbers
 from consensus.protocol.messages.client import Level
 
+BILL_PCT: Final = 10.0
+"""The percentage of shared bills in the preset ``communities``, and in the site's trial transfers."""
 PRESETS: Final[dict[str, dict[str, Any]]] = {
     "default": {
         "transactions": 10_000, "rate": 1_000.0, "clients": 10, "cross_pct": 20.0, "read_pct": 10.0,
@@ -35,7 +37,9 @@ PRESETS: Final[dict[str, dict[str, Any]]] = {
         }
         for name in ycsb.READ_SHARE  # its keys are the names of the YCSB workloads
     },
-    "communities": {"transactions": 100_000, "clients": 100, "population": "communities"},
+    "communities": {
+        "transactions": 100_000, "clients": 100, "population": "communities", "bill_pct": BILL_PCT,
+    },
 }  # fmt: skip
 """The named sets of parameter values that ``--preset`` selects.
 
@@ -262,6 +266,15 @@ PARAMETERS: Final = (
         "with the mix ycsb: percent of changes that read the account first",
         most=100,
         field="modify_pct",
+    ),
+    _drawn_parameter(
+        "bills",
+        float,
+        0.0,
+        "Shared bills, %",
+        "with the preset communities: percent of transfers that pay two or three accounts at once",
+        most=100,
+        field="bill_pct",
     ),
     _drawn_parameter(
         "distribution",

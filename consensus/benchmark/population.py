@@ -89,5 +89,7 @@ class Population:
         if self._crowd is None:
             # The communities must be the same in every process, so their seed (``people``) is the seed of the
             # whole run. The stream's ``seed`` only determines the transfers.
-            self._crowd = TransferSampler(self._topology.accounts, people=self._options.seed, seed=seed)
+            self._crowd = TransferSampler(
+                self._topology.accounts, self._options.seed, seed, self._options.bill_pct
+            )
         return CommunityGenerator(self._crowd, self._mix, seed, cluster, home)

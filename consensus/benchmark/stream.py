@@ -41,7 +41,7 @@ class OperationSource(Protocol):
 
     def account(self) -> AccountId: ...
 
-    def legs(self) -> tuple[int, int, int, int]:
+    def legs(self) -> tuple[int, ...]:
         """Draw a transfer, as (payer, -amount, payee, amount)."""
 
 
@@ -195,14 +195,14 @@ class Client:
         # The callbacks are bound once, so that no operation allocates a bound method.
         self._on_transfer = self._transfer_done
         self._on_read = self._read_done
-        self._legs: tuple[int, int, int, int] = (0, 0, 0, 0)
+        self._legs: tuple[int, ...] = (0, 0, 0, 0)
         self.scheduled_s = 0.0
         self._attempts = 0
         self.is_counted = True
         self.last_success_s = 0.0
         self.stalled_s = 0.0
 
-    def next(self, meant_s: float, legs: tuple[int, int, int, int] | None = None) -> None:
+    def next(self, meant_s: float, legs: tuple[int, ...] | None = None) -> None:
         """Begin ``legs``, or a random operation. Its latency counts from ``meant_s``, its scheduled start."""
         stream = self._stream
         self.scheduled_s = meant_s
@@ -300,7 +300,7 @@ class StepClient(Client):
         self._on_read_step = self._read_step_done
         self._on_read_transaction = self._read_transaction_done
 
-    def next(self, meant_s: float, legs: tuple[int, int, int, int] | None = None) -> None:
+    def next(self, meant_s: float, legs: tuple[int, ...] | None = None) -> None:
         assert legs is None, "a replay has transfers only"
         self.scheduled_s = meant_s
         self._operation = self._workload.operation()

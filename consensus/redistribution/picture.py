@@ -1,4 +1,4 @@
-"""Computes what the map draws: a dot for each account, and lines between some of the trading partners.
+"""Computes what the map draws: a dot for each account, and some of the transactions among them.
 
 Each dot has the account's cluster and its group of partners. A large bank has more accounts than dots. Each
 dot is then one real account, which stands for several.
@@ -12,13 +12,17 @@ from typing import Any, Final, Literal, TypedDict
 
 import numpy as np
 
-from consensus.redistribution.partitioner.groups import connected_groups, find_groups, pairs_of
+from consensus.redistribution.nets import Net, heaviest, touching
+from consensus.redistribution.partitioner.groups import connected_groups, find_groups
 from consensus.redistribution.partitioner.request import SETTLED_PCT, coverage
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample, resized
 
 DOTS_MAX: Final = 20_000
 IDLE_DOTS_MAX: Final = 4_000
 TIES_MAX: Final = 1_500
+CUT_NETS_MAX: Final = 6
+LENS_MAX: Final = 60
+"""The most accounts of the group that the map magnifies."""
 RUN: Final = 64
 """The number of accounts that are drawn or skipped together, if the map has too few dots for all.
 
@@ -59,6 +63,8 @@ class PictureMembers(TypedDict):
     groups: list[int]
     loads: list[int]
     ties: list[list[int]]
+    lens: list[Net]
+    cut_nets: list[Net]
     group_count: int
     inside_pct: float | None
     transactions: int
@@ -175,6 +181,8 @@ class Picture:
             "groups": self.groups[dots].tolist(),
             "loads": self._uses[dots].tolist(),
             "ties": self._ties(owners * (targets.max() + 1) + targets),
+            "lens": self._lens(owners, targets),
+            "cut_nets": heaviest(sample.select(sample.crosses(targets)), CUT_NETS_MAX),
             "group_count": int(self.groups.max()) + 1,
             "inside_pct": round(100 * float(_is_inside(sample, self.groups).mean()), 1)
             if has_groups
@@ -185,28 +193,47 @@ class Picture:
         }
 
     def _ties(self, route: Ints) -> list[list[int]]:
-        """A random sample of the pairs of trading partners, as pairs of dots to draw a line between.
+        """A random sample of the transactions, each as the dots of its accounts.
 
-        A partner that has no dot is drawn at the dot of another account with the same ``route`` (the same
-        current and planned cluster), if possible of its own group. So the line crosses clusters exactly when
-        the real transaction does.
+        An account that has no dot is drawn at the dot of another account with the same ``route`` (the same
+        current and planned cluster), if possible of its own group. So the drawing crosses clusters exactly
+        when the real transaction does.
         """
-        dots, rng = self._dots, np.random.default_rng(0)
+        sample, dots, rng = self._sample, self._dots, np.random.default_rng(0)
         dot_of = np.full(len(route), -1)
         dot_of[dots] = np.arange(len(dots))
-        firsts, others = pairs_of(self._sample)
-        drawable = np.flatnonzero(dot_of[firsts] >= 0)
-        ties = []
-        for tie in rng.choice(drawable, min(len(drawable), TIES_MAX), replace=False):
-            other, end = others[tie], dot_of[others[tie]]
-            if end < 0:
-                alike = np.flatnonzero((route[dots] == route[other]) & (self._uses[dots] > 0))
-                in_group = alike[self.groups[dots[alike]] == self.groups[other]]
-                if not len(alike):
-                    continue
-                end = rng.choice(in_group if len(in_group) else alike)
-            ties.append([int(dot_of[firsts[tie]]), int(end)])
-        return ties
+
+        def dot_for(vertex: int) -> int:
+            if dot_of[vertex] >= 0:
+                return int(dot_of[vertex])
+            alike = np.flatnonzero((route[dots] == route[vertex]) & (self._uses[dots] > 0))
+            in_group = alike[self.groups[dots[alike]] == self.groups[vertex]]
+            return int(rng.choice(in_group if len(in_group) else alike)) if len(alike) else -1
+
+        drawable = np.flatnonzero(dot_of[sample.accounts[sample.start[:-1]]] >= 0)
+        drawn = sample.reordered(rng.choice(drawable, min(len(drawable), TIES_MAX), replace=False))
+        ties = ([dot_for(account - 1) for account in accounts] for accounts in drawn.transactions())
+        return [tie for tie in ties if min(tie) >= 0]
+
+    def _lens(self, owners: Ints, targets: Ints) -> list[Net]:
+        """All nets inside one small group, which has a dot for each account; none if there is no such group.
+
+        It prefers a group that the plan makes whole, then one that is scattered, and then the largest.
+        """
+        groups, count = self.groups, self.groups.max() + 1
+        members, drawn = np.flatnonzero(groups >= 0), groups[self._dots]
+        sizes = np.bincount(groups[members], minlength=count)
+        fitting = np.flatnonzero((sizes <= LENS_MAX) & (sizes == np.bincount(drawn[drawn >= 0], None, count)))
+        if not len(fitting):
+            return []
+
+        def is_split(clusters: Ints) -> Any:
+            return np.bincount(np.unique(clusters[members] * count + groups[members]) % count)[fitting] > 1
+
+        inside = touching(
+            self._sample, groups == fitting[np.lexsort((~is_split(owners), is_split(targets)))[0]]
+        )
+        return heaviest(inside.select(~inside.crosses(groups)), TIES_MAX)
 
 
 def _choose_dots(uses: Ints, groups: Ints) -> tuple[Ints, int, int]:
@@ -254,6 +281,7 @@ def taken_back(
         "order": _order(dots, moves),
         "cross_shard_pct": before and before["cross_shard_pct"],
         "verdict": TOGETHER if picture["verdict"] == SCATTERED else picture["verdict"],
+        "cut_nets": [],
         "search": [],
         "ties_after": [],
     }

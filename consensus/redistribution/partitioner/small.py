@@ -153,6 +153,12 @@ class Large:
     def _overlap_with(self, ties: Ints) -> Callable[[int], int]:
         return lambda vertex: int(self.ties([vertex]) @ ties)
 
+    def left_out_of(self, chosen: Sequence[int]) -> list[int]:
+        """The pins that :meth:`nets_among` drops from its nets."""
+        inside = np.isin(self.pins, chosen)
+        is_kept = np.bincount(self.net_of_pin[inside], minlength=len(self.weight)) > 1
+        return sorted(set(self.pins[is_kept[self.net_of_pin] & ~inside].tolist()))
+
     def nets_among(self, chosen: Sequence[int]) -> list[Net]:
         """The nets that join two or more of the vertices ``chosen``, the heaviest first.
 

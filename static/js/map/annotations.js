@@ -2,6 +2,7 @@
 
 import { count } from "../base/format.js";
 import { shortName } from "./dots.js";
+import { drawRing, tallyOf } from "./nets.js";
 import { along } from "./paint.js";
 import { polar } from "./territories.js";
 
@@ -47,21 +48,20 @@ export function wayOf({ lands, bend, flows }, flow, unit) {
   return { a, via, b, at, start: SHARES.find(isOutside(from)), end: SHARES.findLast(isOutside(to)) };
 }
 
-export function drawLens(paint, { disc, ...lens }, marks, { unit, width, height }) {
+/** One group with its nets, tied to the `disc` where it stands on the map. */
+export function drawLens(paint, { disc, nets, ...lens }, scene, { unit }) {
   const { air, colours } = paint;
-  const scale = lens.r / disc.r;
-  const rim = polar(disc, disc.r, Math.atan2(lens.y - disc.y, lens.x - disc.x));
-  Object.assign(air, { globalAlpha: 0.15, fillStyle: colours.bg }).fillRect(0, 0, width, height);
-  paint.way(rim, rim, lens, { stroke: colours.text, alpha: 1, width: 2 });
-  paint.circle(air, disc, { stroke: colours.text, width: 2 });
-  paint.circle(air, lens, { fill: colours.surface, stroke: colours.text, width: 2 });
-  for (const { seat, owner } of disc.dots.map((dot) => marks[dot])) {
-    const at = { x: lens.x + scale * (seat.x - disc.x), y: lens.y + scale * (seat.y - disc.y), r: 0.9 * scale * seat.r };
-    paint.circle(air, at, { fill: paint.hue(owner) });
+  if (disc) {
+    const rim = polar(disc, disc.r, Math.atan2(lens.y - disc.y, lens.x - disc.x));
+    paint.way(rim, rim, lens, { stroke: colours.text, alpha: 1, width: 2 });
+    paint.circle(air, disc, { stroke: colours.text, width: 2 });
   }
-  const clusters = new Set(disc.dots.map((dot) => marks[dot].owner)).size;
-  const label = `one group, spread over ${clusters} cluster${clusters === 1 ? "" : "s"}`;
-  paint.label(label, paint.labelBox(label, lens, 1.1 * unit));
+  paint.circle(air, lens, { fill: colours.surface, stroke: colours.text, width: 2 });
+  const places = drawRing(paint, lens, nets, scene);
+  const clusters = new Set([...places.keys()].map((dot) => scene.owners[dot])).size;
+  const lines = [`one group, in ${clusters} cluster${clusters === 1 ? "" : "s"}`, tallyOf(nets, scene.owners)];
+  lines.forEach((line, index) => paint.label(line, paint.labelBox(line, { ...lens, r: lens.r + 1.6 * unit * index }, 1.05 * unit)));
+  return places;
 }
 
 /** Where the dots are a sample, their number is not that of the accounts, and is left out. */

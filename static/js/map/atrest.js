@@ -2,7 +2,7 @@
 
 import { count } from "../base/format.js";
 import { shareAtHome } from "./dots.js";
-import { aboutDots, accounts } from "./idioms.js";
+import { aboutDots, aboutNets, accounts, hasHulls } from "./idioms.js";
 
 /** Below this share, transfers across clusters are called few. */
 export const RARE_PCT = 15;
@@ -58,16 +58,18 @@ const FINDINGS = {
 };
 
 function newerSentence(ties) {
-  const crossed = ties.filter(([, , from, to]) => from !== to).length;
+  const crossed = ties.filter((row) => new Set(row.slice(row.length / 2)).size > 1).length;
+  const mark = ties.some((row) => row.length > 4) ? "bold net" : "wide line";
   if (ties.length === 1)
-    return `The wide line is a newer transfer, which ${crossed ? "crosses clusters" : "does not cross"}.`;
-  return `The wide lines are ${count(ties.length)} newer transfers; ${count(crossed)} cross${crossed === 1 ? "es" : ""}.`;
+    return `The ${mark} is a newer transfer, which ${crossed ? "crosses clusters" : "does not cross"}.`;
+  return `The ${mark}s are ${count(ties.length)} newer transfers; ${count(crossed)} cross${crossed === 1 ? "es" : ""}.`;
 }
 
 /** For each subject of the headline. */
 const CAPTIONS = {
   flowing(content) {
     const dots = aboutDots(content.picture);
+    if (hasHulls(content.picture)) return `${dots} ${aboutNets("are cut, and need")}`;
     if (content.now.headline.cross_shard_pct < RARE_PCT)
       return `${dots} Most who pay each other share a cluster: only the red transfers cross.`;
     return `${dots} Red transfers need two-phase commit.${hasNothingToGain(content) ? "" : " Redistribute tries to make them rare."}`;

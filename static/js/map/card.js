@@ -1,11 +1,17 @@
 /** Choosing an account on the map, by pointer or keys, and the card that tells of it and its partners. */
 
-import { make, show, text } from "../base/dom.js";
+import { attribute, make, show, text } from "../base/dom.js";
 import { count } from "../base/format.js";
-import { dotNear, shortName } from "./dots.js";
+import { dotNear, dotOf, shortName } from "./dots.js";
+import { dotsOf, netsIn, weighed } from "./nets.js";
 import { hueOf } from "./paint.js";
 
 const PARTNERS_LISTED = 8;
+const LINES_MAX = 60;
+
+const transfers = (number) => `${count(number)} transfer${number === 1 ? "" : "s"}`;
+
+export const chipOf = (name, cluster) => make("span", { class: "tag cluster-tag", "data-hue": hueOf(cluster) }, shortName(String(name)));
 
 function whereabouts(picture, dot, owner) {
   if (!owner) return "Not opened yet.";
@@ -47,11 +53,9 @@ export class AccountCard extends EventTarget {
     picture.surface.addEventListener("keydown", (event) => picture.scene && this.#onKey(event));
   }
 
-  /** 0 chooses none. An account without a dot of its own gives the next dot. */
-  async choose(wanted, zooms = false) {
-    const picture = this.picture.scene?.picture;
-    const account = wanted && picture.dots[dotNear(picture, wanted)];
-    Object.assign(this, { account, end: account, zooms, told: null, failure: "", shown: null });
+  /** 0 chooses none. */
+  async choose(account, zooms = false) {
+    Object.assign(this, { account, net: null, end: account, zooms, told: null, failure: "", shown: null });
     this.sources.onChoice?.(account || "");
     show(this.element, account > 0);
     this.dispatchEvent(new Event("choice"));
@@ -62,6 +66,26 @@ export class AccountCard extends EventTarget {
     this.parts.links.replaceChildren(...this.sources.links?.(account) ?? []);
     this.update();
     await this.reload();
+  }
+
+  /** Show one `Net` (nets.js) in place of an account. */
+  chooseNet(net) {
+    this.choose(0);
+    this.net = net;
+    show(this.element, true);
+    this.parts.links.replaceChildren();
+    this.picture.setFocus({ dot: -1, partners: net.ends, nets: [net] });
+    this.shown = { picture: this.picture.scene.picture };
+    this.update();
+  }
+
+  #tellOfNet({ ends, weight }) {
+    const { picture, owners } = this.picture.scene;
+    const clusters = new Set(ends.map((dot) => owners[dot])).size;
+    const state = clusters > 1 ? `It is cut: its accounts are in ${clusters} clusters.` : "Here it is whole, in one cluster.";
+    text(this.parts.title, `A net of ${ends.length} accounts`);
+    text(this.parts.where, `${transfers(weight)} had exactly these accounts. ${state}`);
+    this.parts.partners.replaceChildren(make("span"), ...ends.map((dot) => chipOf(picture.dots[dot], owners[dot])));
   }
 
   #reach(end) {
@@ -83,25 +107,31 @@ export class AccountCard extends EventTarget {
 
   update() {
     const { picture, owners } = this.picture.scene;
+    attribute(this.element, "data-net", this.net && "");
+    if (this.net && this.shown.picture !== picture) this.choose(0);
+    if (this.net) this.#tellOfNet(this.net);
     if (!this.account || (this.shown?.picture === picture && this.shown.owners === owners)) return;
-    const dot = dotNear(picture, this.account);
-    const partners = this.#partnersOf(dot);
+    const { account, told } = this;
+    const dot = told ? dotOf(picture, owners, account, told.cluster) : dotNear(picture, account);
+    const isOwnDot = picture.dots[dot] === account;
+    // The picture's ties are only a sample, so they count only where the site knows no partner.
+    const drawn = isOwnDot ? weighed(picture.ties.filter((ends) => ends.includes(dot))) : [];
+    const partners = this.#partnersOf(dotsOf(drawn).filter((other) => other !== dot));
     this.partners = partners.filter((partner) => owners[partner.dot]).map((partner) => partner.dot);
-    if (this.shown?.picture !== picture) this.picture.setFocus({ dot, partners: this.partners }, this.zooms);
+    const nets = told?.nets ? netsIn(picture, told.nets) : this.partners.slice(0, LINES_MAX).map((other) => ({ ends: [dot, other] }));
+    const focus = { dot, account, partners: this.partners, nets: told?.partners.length ? nets : drawn };
+    if (this.shown?.picture !== picture) this.picture.setFocus(focus, this.zooms);
     this.shown = { picture, owners };
     text(this.parts.title, this.told?.name ?? picture.names?.[this.account] ?? `Account ${this.account}`);
     this.parts.title.classList.toggle("is-long", this.parts.title.textContent.length > 20);
-    text(this.parts.where, whereabouts(picture, dot, owners[dot]));
-    const chips = partners.slice(0, PARTNERS_LISTED).map(({ account, name, cluster }) => (
-      make("span", { class: "tag cluster-tag", "data-hue": hueOf(cluster) }, shortName(name ?? String(account)))));
+    text(this.parts.where, isOwnDot ? whereabouts(picture, dot, owners[dot]) : `${told ? `In cluster ${told.cluster}. ` : ""}The map has too few dots for all, so another stands for it.`);
+    const chips = partners.slice(0, PARTNERS_LISTED).map((partner) => chipOf(partner.name ?? partner.account, partner.cluster));
     this.parts.partners.replaceChildren(make("span", {}, this.#summaryOf(partners, owners[dot])), ...chips);
   }
 
-  /** The picture's ties are only a sample, so they count only where the site knows no partner. */
-  #partnersOf(dot) {
+  #partnersOf(tied) {
     const { picture, owners } = this.picture.scene;
-    const tied = new Set(picture.ties.filter((ends) => ends.includes(dot)).map(([a, b]) => (a === dot ? b : a)));
-    const drawn = [...tied].map((other) => ({ account: picture.dots[other] }));
+    const drawn = tied.map((other) => ({ account: picture.dots[other] }));
     const known = this.told?.partners.length ? this.told.partners : drawn;
     return known.map((partner) => {
       const near = dotNear(picture, partner.account);
@@ -116,7 +146,8 @@ export class AccountCard extends EventTarget {
     const away = `${count(elsewhere.length)} of ${count(partners.length)} partners elsewhere`;
     if (!this.told?.partners.length) return `In the transfers drawn, ${away}`;
     if (this.told.partner_count > partners.length) return `${count(this.told.partner_count)} partners`;
-    return `${count(partners.reduce((sum, { transactions }) => sum + transactions, 0))} transfers; ${away}`;
+    // A replayed file has only transfers between two accounts, and no `nets`.
+    return `${transfers(this.told.transactions ?? partners.reduce((sum, { transactions }) => sum + transactions, 0))}; ${away}`;
   }
 
   /** Left and right go by number, and with Shift span a range. Up and down go to a partner. */
@@ -130,7 +161,7 @@ export class AccountCard extends EventTarget {
     if (step) this.#reach(accountAt(dotNear(picture, this.end) + step));
     else if (next !== undefined) this.choose(accountAt(next), this.zooms);
     else if (event.key === "Enter" && this.account) this.choose(this.account, !this.zooms);
-    else if (event.key === "Escape" && this.account) this.choose(0);
+    else if (event.key === "Escape" && (this.account || this.net)) this.choose(0);
     else return;
     event.preventDefault();
     event.stopPropagation();

@@ -1,6 +1,6 @@
 /**
  * What the map knows about its dots. A `picture` is the body of /api/map/ or of a redistribution's picture: arrays with
- * an entry for each dot. An `owners` array holds the id of each dot's cluster.
+ * an entry for each dot. An `owners` array holds the id of each dot's cluster. A tie is one transaction, as a list of dots.
  */
 
 import { OWNERS_MAX } from "../feed/fold/moves.js";
@@ -66,8 +66,9 @@ export function dotOf(picture, owners, account, cluster) {
   return next < 0 ? Math.max(0, owners.lastIndexOf(cluster)) : next;
 }
 
-/** Ties as the site measures them, `[account, account, cluster, cluster]`, as pairs of dots. */
-export const tiesBetween = (picture, owners, measured) => measured.map(([a, b, ofA, ofB]) => [dotOf(picture, owners, a, ofA), dotOf(picture, owners, b, ofB)]);
+/** Transactions as the site measures them, `[...accounts, ...their clusters]`, as lists of dots. */
+export const tiesBetween = (picture, owners, measured) =>
+  measured.map((row) => row.slice(0, row.length / 2).map((account, index) => dotOf(picture, owners, account, row[row.length / 2 + index])));
 
 export const frozenAt = (batch) => batch.frozen_us ?? batch.began_us;
 export const flippedAt = (batch) => frozenAt(batch) + 1_000 * batch.took_ms;
@@ -90,7 +91,8 @@ export function sizesAfter({ clusters, sizes }, flipped) {
   return clusters.map((cluster, index) => flipped.reduce((size, batch) => size + change(cluster, batch), sizes[index]));
 }
 
-export const crossing = (ties, owners) => ties.filter(([payer, payee]) => owners[payer] !== owners[payee]).length;
+export const isCut = (ends, owners) => ends.some((dot) => owners[dot] !== owners[ends[0]]);
+export const crossing = (ties, owners) => ties.filter((ends) => isCut(ends, owners)).length;
 
 /** The share of the groups' accounts that are in their group's main cluster; NaN without groups. */
 export function shareAtHome({ groups }, owners) {

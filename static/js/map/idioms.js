@@ -25,5 +25,9 @@ export function scaleOf({ per_dot: each, per_idle_dot: idle, transactions }) {
   return `A dot stands for ${accounts(each)}${idle > each ? `, a pale one for ${count(idle)}` : ""}`;
 }
 
+export const hasHulls = ({ ties }) => ties.some((ends) => ends.length > 2);
+export const aboutNets = (areCut) =>
+  `Each line or hull is a transfer: a net of the hypergraph. Red nets ${areCut} two-phase commit.`;
+
 export const aboutDots = (picture) =>
   picture.dots.length < picture.accounts ? `${scaleOf(picture)}.` : "Each dot is an account.";

@@ -1,5 +1,5 @@
 /**
- * The map: a picture of who owns which account and who pays whom, and one sentence, in five states. It shows a `Content`
+ * The map: a picture of who owns which account and who pays whom, and one sentence, in six states. It shows a `Content`
  * (story.js), and needs no site and no store. Its markup is templates/partials/stage.html.
  */
 
@@ -8,6 +8,7 @@ import { count } from "../base/format.js";
 import { BeatPlayer } from "../stage/player.js";
 import { AccountCard } from "./card.js";
 import { crossing, flippedAt, flippedBy, FLOWS_MAX, flowsBetween, frozenAt, ownersAfter, sizesAfter, tiesAfter, tiesBetween } from "./dots.js";
+import { frameFigures } from "./divisionstory.js";
 import { figuresOf } from "./figures.js";
 import { hueOf } from "./paint.js";
 import { MapPicture } from "./motion.js";
@@ -201,9 +202,26 @@ export class BankMap {
     return this.flipped;
   }
 
+  #drawFrame(frame, layout) {
+    const { content, content: { picture } } = this;
+    const { owners, ties, kind } = frame;
+    const small = drainedIn(content, "divide", owners);
+    // Where the dots are a sample, the sizes in between are not known.
+    const labels = picture.clusters.map((cluster) => (small.includes(cluster) ? "drained" : picture.dots.length < picture.accounts ? "" : null));
+    const scene = { picture, frame, state: "divide", layout, owners, ties, small, labels, sizes: picture.sizes, isUndivided: kind === "contract" };
+    this.onMoment?.(Infinity);
+    this.view.show(scene, frameFigures(frame, picture.division));
+    text(this.facts, factsOf(content, "divide", 0, frame));
+  }
+
   draw() {
     const { content, replay, present, state } = this;
     const { picture, run, now, batches = [] } = content;
+    const { layout, frame } = this.player.beats[this.player.index];
+    if (frame) {
+      this.#drawFrame(frame, layout);
+      return;
+    }
     const isAfter = state === "move" || state === "result";
     const time = replay ? replay.from + replay.share * (replay.to - replay.from) : Infinity;
     this.onMoment?.(replay?.share < 1 ? time : Infinity);
@@ -213,7 +231,6 @@ export class BankMap {
       owners: flipped.owners, frozen: replay ? batches.filter((batch) => frozenAt(batch) <= time && time < flippedAt(batch)).flatMap(({ dots }) => dots) : [],
     };
     const sizes = (isPresent && now?.sizes) || sizesAfter(picture, flipped.batches);
-    const { layout } = this.player.beats[this.player.index];
     const seating = layout === "plan" ? this.original ?? picture : picture;
     const hasArrows = (state === "plan" || state === "move") && picture.verdict !== "few";
     const planned = hasArrows ? flowsBetween(picture.owners, picture.targets) : [];

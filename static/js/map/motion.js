@@ -7,6 +7,8 @@
  * @property {(box: object) => object} [arrange] makes a layout that territories.js does not have
  * @property {Function} [annotate] writes on such a layout while no account is in focus, in place of the hubs' names
  * @property {number[]} owners
+ * @property {import("./division.js").Frame} [frame] of the planner's steps; it has its own layout
+ * @property {boolean} [isUndivided] the dots are vertices that have no cluster yet
  * @property {number[]} [frozen] the dots of batches that are under way
  * @property {number[][]} [ties] in place of the picture's
  * @property {number[][]} [newerTies] a few that are drawn wide, over the others
@@ -18,7 +20,9 @@
 import { easeCubicInOut, easeCubicOut, easeSinInOut } from "../../vendor/d3-ease/d3-ease.min.js";
 import { make } from "../base/dom.js";
 import { drawFlows, drawHubNames, drawLens } from "./annotations.js";
-import { dotNear, hubsOf } from "./dots.js";
+import { layoutOfFrame } from "./division.js";
+import { dotNear, hubsOf, isCut } from "./dots.js";
+import { dotsOf, drawHull, netsIn, NUMBERED_PX, weighed } from "./nets.js";
 import { layoutOf } from "./territories.js";
 import { along, Paint } from "./paint.js";
 
@@ -34,15 +38,15 @@ const SETTLE_MS = 2_500;
 const TIES_MAX = 420;
 const AMBIENT_TIES_MAX = 24;
 const TRAILS_MAX = 160;
-/** A dot of this radius shows its number. */
-const NUMBERED_PX = 9;
+/** So many of the newest ties with three or more accounts are drawn. More hulls would hide each other. */
+const HULLS_MAX = 4;
 /** So many accounts of a few transfers keep their numbers even where there is little room. */
 const NUMBERED_MAX = 24;
 /** In square pixels. A smaller picture has numbers only while an account is in focus. */
 const NUMBERED_AREA = 130_000;
 const DIMMED = 0.45;
 const UNPICKED = 0.25;
-/** So many of an account's partners are drawn large, and tied to it. */
+/** So many of an account's partners are drawn large. */
 const PARTNERS_MAX = 60;
 /** While only ties grow, every other frame is enough, and leaves the processor to the bank. */
 const TIES_FRAME_MS = 30;
@@ -64,12 +68,12 @@ export class MapPicture extends EventTarget {
     this.paint = new Paint(root);
     /** For each dot: where it is drawn (`x`, `y`, `r`, `alpha`), its `owner`, its `seat`, and its `trip` there. */
     this.marks = [];
-    /** `{ends: [dot, dot], born}`, oldest first. */
+    /** `{ends: [dot, dot, …], born}`, oldest first. */
     this.ties = [];
     /** Likewise, of the ambient traffic. */
     this.ambientTies = [];
     this.airborne = [];
-    /** `{dot, partners}`: these stand out. */
+    /** `{dot, partners, nets}`: these stand out. */
     this.focus = null;
     /** The dots that the visitor has picked to move, or null. They stand out in place of the partners. */
     this.picked = null;
@@ -90,7 +94,7 @@ export class MapPicture extends EventTarget {
     if (scene.picture !== before?.picture) this.#takePicture(before?.picture);
     else if (scene.ties !== before.ties) this.resetTies();
     this.#chooseNumbered();
-    if (scene.picture !== before?.picture || scene.layout !== before.layout || String(scene.small) !== String(before.small)) this.#lay(this.layout !== undefined, scene.layout === before?.layout && scene.layout === "traffic");
+    if (scene.picture !== before?.picture || scene.layout !== before.layout || scene.frame !== before.frame || String(scene.small) !== String(before.small)) this.#lay(this.layout !== undefined, scene.layout === before?.layout && scene.layout === "traffic");
     else if (scene.owners !== before.owners) this.#fly();
     return this.#wake();
   }
@@ -115,8 +119,7 @@ export class MapPicture extends EventTarget {
 
   /** Let a dot and its partners stand out; with `zooms`, fill the picture with its group. Null shows everything again. */
   setFocus(focus, zooms = false) {
-    const tied = focus?.partners.filter((_, index) => index % Math.ceil(focus.partners.length / PARTNERS_MAX) === 0);
-    this.focus = focus && { ...focus, tied, zooms };
+    this.focus = focus && { ...focus, tied: dotsOf(focus.nets).slice(0, PARTNERS_MAX), zooms };
     this.#aim();
     this.#wake(true);
   }
@@ -130,11 +133,7 @@ export class MapPicture extends EventTarget {
 
   /** The visible dot that is nearest to a point of the picture; -1 if none is near. */
   dotAt(x, y) {
-    const lens = !this.focus && this.layout?.lens;
-    if (lens && Math.hypot(x - lens.x, y - lens.y) < lens.r) {
-      const { disc } = lens;
-      [x, y] = [disc.x + ((x - lens.x) * disc.r) / lens.r, disc.y + ((y - lens.y) * disc.r) / lens.r];
-    }
+    for (const [dot, place] of this.inLens ?? []) if (Math.hypot(x - place.x, y - place.y) < 1.5 * place.r) return dot;
     let [nearest, least] = [-1, 1.5 * this.box.unit];
     this.marks.forEach((mark, dot) => {
       const at = this.onScreen(mark);
@@ -178,7 +177,7 @@ export class MapPicture extends EventTarget {
     const areOtherDots = picture.dots.length !== before?.dots.length || picture.per_dot > 1 || picture.per_idle_dot > 1;
     if (areOtherDots) this.ambientTies = [];
     if (areOtherDots || picture.ties.length || before.ties.length) this.resetTies();
-    Object.assign(this, { focus: null, picked: null });
+    Object.assign(this, { focus: null, picked: null, lensNets: netsIn(picture, picture.lens) });
   }
 
   #chooseNumbered() {
@@ -188,11 +187,11 @@ export class MapPicture extends EventTarget {
   }
 
   #lay(isAnimated, keepsTies = false) {
-    const { picture, layout, owners, arrange, small, seating = picture } = this.scene;
+    const { picture, layout, owners, arrange, frame, small, seating = picture } = this.scene;
     const now = performance.now();
     clearTimeout(this.settling);
-    const before = this.layout;
-    this.layout = arrange?.(this.box) ?? layoutOf(layout, seating, { ...this.box, small }, owners);
+    const [before, box] = [this.layout, { ...this.box, small }];
+    this.layout = arrange?.(box) ?? (frame ? layoutOfFrame(picture, frame, box) : layoutOf(layout, seating, box, owners));
     // From "plan" to "result" the same discs grow, and their dots must keep pace.
     const isRescaled = before?.discs.length > 0 && before.discs.length === this.layout.discs.length && before.lands.size === this.layout.lands.size;
     this.change = isAnimated ? { before, isRescaled, keepsTies: keepsTies || isRescaled, began: now } : null;
@@ -234,6 +233,11 @@ export class MapPicture extends EventTarget {
     if (layout === "traffic" || layout === "homes") this.settling = setTimeout(() => this.#lay(true), SETTLE_MS);
   }
 
+  #discOf(dot) {
+    const { owner } = this.marks[dot];
+    return this.layout.discs.find(({ dots, cluster = owner }) => cluster === owner && dots.includes(dot));
+  }
+
   /** The camera's `r` is the width that it shows. */
   #aim() {
     const { box, focus } = this;
@@ -241,8 +245,7 @@ export class MapPicture extends EventTarget {
     let to = { x: box.width / 2, y: box.height / 2, r: box.width };
     if (focus?.zooms && this.marks[focus.dot].owner) {
       const { seat } = this.marks[focus.dot];
-      const disc = this.layout.discs.find(({ dots, cluster }) => dots.includes(focus.dot) && (cluster ?? this.marks[focus.dot].owner) === this.marks[focus.dot].owner);
-      const { x, y, r } = disc ?? { ...seat, r: 0 };
+      const { x, y, r } = this.#discOf(focus.dot) ?? { ...seat, r: 0 };
       const largest = (this.hubSizes.get(focus.dot) === 0 ? 3 : 1.15) * box.unit;
       const width = box.width * Math.max((2.7 * r) / Math.min(box.width, box.height), seat.r / largest, 1 / ZOOM_MAX);
       // The account's card takes the right side, or on a phone the bottom.
@@ -345,17 +348,18 @@ export class MapPicture extends EventTarget {
     this.marks.forEach((mark, dot) => {
       const alpha = lit && !lit.has(dot) ? dimmed * mark.alpha : Math.max(mark.alpha, this.picked ? 1 : 0);
       if (mark.trip?.flies) this.airborne.push(mark);
-      else if (mark.r > 0) paint.dot(box.width / 2 + (mark.x - camera.x) * scale, box.height / 2 + (mark.y - camera.y) * scale, mark.r * scale, mark.owner, alpha);
+      else if (mark.r > 0) paint.dot(box.width / 2 + (mark.x - camera.x) * scale, box.height / 2 + (mark.y - camera.y) * scale, mark.r * scale, this.#hueOf(mark), alpha);
     });
     paint.endDots();
   }
 
   get #hasNumbers() {
-    return !this.scene.arrange && (this.focus || this.box.width * this.box.height > NUMBERED_AREA);
+    return !this.scene.arrange && !this.scene.frame?.level && (this.focus || this.box.width * this.box.height > NUMBERED_AREA);
   }
 
   #radius(dot, radius) {
-    if (this.numbered.has(dot) && this.#hasNumbers) return Math.max(radius, NUMBERED_PX + 1.5);
+    const isInSmallFocus = this.focus?.tied.length <= NUMBERED_MAX && !this.focus.zooms && this.focus.tied.includes(dot);
+    if ((this.numbered.has(dot) || isInSmallFocus || dot === this.focus?.dot) && this.#hasNumbers) return Math.max(radius, NUMBERED_PX + 1.5);
     const size = this.hubSizes.get(dot);
     return size ? Math.max(radius, Math.min(1.6 * this.box.unit, this.box.width / 26) * (0.3 + 0.7 * size)) : radius;
   }
@@ -367,8 +371,13 @@ export class MapPicture extends EventTarget {
   }
 
   /** Red is for a transfer between clusters, and for nothing else. */
-  #drawTie([payer, payee], { alpha, width, end = 1, colour }) {
+  #drawTie(ends, { alpha, width, end = 1, colour }) {
     const { paint } = this;
+    if (ends.length > 2) {
+      this.#drawHull(ends, Math.min(1, 2.5 * alpha) * end, Math.max(1.5, width));
+      return;
+    }
+    const [payer, payee] = ends;
     const [a, b] = [this.marks[payer], this.marks[payee]];
     const crosses = a.owner !== b.owner;
     const stroke = colour ?? (crosses ? paint.colours.crosses : paint.hue(a.owner));
@@ -380,6 +389,32 @@ export class MapPicture extends EventTarget {
     if (end < 1) paint.circle(paint.air, { x: along(from.x, via.x, to.x, end), y: along(from.y, via.y, to.y, end), r: 1.4 + width }, { fill: stroke });
   }
 
+  /** Its accounts are drawn large, since the hull also covers strangers. */
+  #drawHull(ends, alpha, width) {
+    const { paint, marks } = this;
+    const pins = ends.map((dot) => this.onScreen(marks[dot])).map((at, index) => ({ ...at, r: Math.max(4, this.#radius(ends[index], at.r)) }));
+    const rim = 5 + Math.max(...pins.map(({ r }) => r));
+    drawHull(paint, pins, { crosses: !this.scene.isUndivided && isCut(ends, this.scene.owners), rim, alpha, width });
+    pins.forEach((pin, index) => paint.circle(paint.air, pin, { fill: paint.hue(this.#hueOf(marks[ends[index]])), stroke: paint.colours.surface, width: 1.5, alpha }));
+  }
+
+  #hueOf(mark) {
+    return this.scene.isUndivided && mark.seat.r > 0 ? 0 : mark.owner;
+  }
+
+  /** Few enough to tell apart: each is drawn once, with its weight. */
+  #drawNets(nets, style) {
+    const { paint, box } = this;
+    for (const { ends } of nets) this.#drawTie(ends, style);
+    for (const { ends, weight } of nets.length <= NUMBERED_MAX ? nets.filter((net) => net.weight > 1) : []) {
+      const [a, b] = ends.map((dot) => this.marks[dot]);
+      const via = this.layout.bend(a.owner, b.owner, a, b);
+      const middle = (axis) => (ends.length > 2 ? ends.reduce((sum, dot) => sum + this.marks[dot][axis], 0) / ends.length : along(a[axis], via[axis], b[axis], 0.5));
+      const { x, y } = this.onScreen({ x: middle("x"), y: middle("y") });
+      paint.label(`${weight}×`, paint.labelBox(`${weight}×`, { x, y: y - box.unit, r: 0 }, box.unit));
+    }
+  }
+
   /** Returns whether a tie is still growing. */
   #drawAir(now, changed) {
     const { paint, marks, focus, ties, box } = this;
@@ -389,17 +424,20 @@ export class MapPicture extends EventTarget {
     const visible = this.change && !this.change.keepsTies ? clamp(4 * changed - 3) : 1;
     const style = { alpha: visible * strength * (box.width < 600 ? 0.7 : 1), width: ties.length < 40 ? 2.2 : 1 / paint.ratio };
     if (style.width < 1) style.alpha = Math.min(1, 1.5 * style.alpha);
-    if (focus) for (const partner of focus.tied) this.#drawTie([focus.dot, partner], { alpha: 1, width: 2 });
+    if (focus) this.#drawNets(focus.nets, { alpha: 1, width: 2 });
+    else if (this.scene.picture.verdict === "few") this.#drawNets(weighed(ties.map(({ ends }) => ends)), style);
     else if (visible > 0 && !this.scene.flows) {
-      const crosses = ({ ends: [payer, payee] }) => marks[payer].owner !== marks[payee].owner;
+      const crosses = ({ ends }) => isCut(ends, this.scene.owners);
       // A red line is equally strong however many there are, so that more across never looks like less.
       const red = this.scene.state === "traffic" && box.width >= 600 ? { ...style, alpha: Math.max(style.alpha, Math.min(1, 0.55 * paint.ratio) * visible) } : style;
       const grown = ({ born }) => easeCubicOut(clamp((now - born) / GROW_MS));
       for (const tie of this.ambientTies) if (tie.born <= now) this.#drawTie(tie.ends, { colour: paint.colours.muted, alpha: 0.35 * visible, width: 1, end: grown(tie) });
       // While accounts move, half of the ties leave them room and time.
       const drawn = this.scene.state === "move" ? ties.slice(-TIES_MAX / 2) : ties;
-      for (const tie of drawn) if (tie.born <= now) this.#drawTie(tie.ends, { ...(crosses(tie) ? red : style), end: grown(tie) });
-      for (const ends of this.scene.newerTies ?? []) this.#drawTie(ends, { alpha: visible, width: 3.5 });
+      const { lines = [], hulls = [] } = Object.groupBy(drawn.filter(({ born }) => born <= now), ({ ends }) => (ends.length > 2 ? "hulls" : "lines"));
+      const colour = this.scene.isUndivided ? paint.colours.muted : undefined;
+      for (const tie of [...lines, ...hulls.slice(-HULLS_MAX)]) this.#drawTie(tie.ends, { ...(crosses(tie) ? red : style), end: grown(tie), colour });
+      this.#drawNets(weighed(this.scene.newerTies ?? []), { alpha: visible, width: 3.5 });
     }
     const flying = this.airborne.filter(({ trip }) => trip?.flies && trip.t > 0);
     for (let index = 0; index < flying.length; index += Math.ceil(flying.length / TRAILS_MAX)) {
@@ -408,16 +446,23 @@ export class MapPicture extends EventTarget {
       paint.way(this.onScreen(trip.from), this.onScreen(trip.via), this.onScreen(seat), tail);
     }
     for (const cluster of this.scene.picture.clusters) paint.flock(this.airborne.filter(({ owner }) => owner === cluster).map((mark) => this.onScreen(mark)), cluster);
-    for (const dot of this.scene.frozen ?? []) {
+    for (const dot of this.scene.frame?.ringed ?? this.scene.frozen ?? []) {
       const at = this.onScreen(marks[dot]);
       paint.circle(air, { ...at, r: at.r + 0.8 }, { stroke: paint.colours.text, alpha: Math.min(1, at.r / 4), width: Math.min(3, Math.max(1, at.r / 5)) });
     }
     this.#drawLargeDots();
-    if (this.layout.lens && changed === 1 && !focus) drawLens(paint, this.layout.lens, marks, box);
+    this.inLens = this.layout.lens && !focus ? this.#drawLens(changed === 1) : null;
     if (this.scene.flows && visible > 0 && !focus) drawFlows(paint, { ...this.layout, flows: this.scene.flows }, this.scene.picture, box);
     if (this.scene.annotate && !focus) this.scene.annotate(paint, this.layout, this.scene.picture, box);
     else drawHubNames(paint, this.#hubsInSight(), box);
     return [ties, this.ambientTies].some((some) => some.at(-1)?.born + GROW_MS > now);
+  }
+
+  /** While the dots regroup, it is tied to none. Returns the places of its dots. */
+  #drawLens(isAtRest) {
+    const { layout, lensNets: nets, scene } = this;
+    const disc = isAtRest && this.#discOf(nets[0].ends[0]);
+    return drawLens(this.paint, { ...layout.lens, disc, nets }, scene, this.box);
   }
 
   #hubsInSight() {
@@ -436,13 +481,13 @@ export class MapPicture extends EventTarget {
     const isLit = (dot) => dot === focus?.dot || lit.has(dot);
     const areAllAlike = !focus && this.hubSizes.size === 0 && this.numbered.size === 0;
     this.marks.forEach((mark, dot) => {
-      if (mark.r === 0 || (mark.r < least && (areAllAlike || (!this.hubSizes.has(dot) && !this.numbered.has(dot) && !isLit(dot))))) return;
+      if ((mark.r === 0 && dot !== focus?.dot) || (mark.r < least && (areAllAlike || (!this.hubSizes.has(dot) && !this.numbered.has(dot) && !isLit(dot))))) return;
       const at = this.onScreen(mark);
       at.r = Math.max(this.#radius(dot, at.r), isLit(dot) ? 4.5 : 0);
       if (at.x < -at.r || at.y < -at.r || at.x > box.width + at.r || at.y > box.height + at.r) return;
-      if (!focus || isLit(dot)) paint.circle(paint.air, at, { fill: paint.hue(mark.owner), stroke: paint.colours.surface, width: 1.5, alpha: this.picked ? 1 : mark.alpha });
+      if (!focus || isLit(dot)) paint.circle(paint.air, at, { fill: paint.hue(this.#hueOf(mark)), stroke: paint.colours.surface, width: 1.5, alpha: focus ? 1 : mark.alpha });
       if (dot === focus?.dot) paint.circle(paint.air, { ...at, r: at.r + 3 }, { stroke: paint.colours.text, width: 2.5 });
-      if (at.r >= NUMBERED_PX && this.#hasNumbers) paint.number(this.scene.picture.dots[dot], at);
+      if (at.r >= NUMBERED_PX && this.#hasNumbers) paint.number(dot === focus?.dot ? focus.account : this.scene.picture.dots[dot], at);
     });
   }
 }

@@ -36,8 +36,9 @@ export class Paint {
     this.pixels = new Uint32Array(this.image.data.buffer);
     const named = (name) => colour(`--${name}`, this.root);
     this.colours = { crosses: named("twopc"), surface: named("surface"), bg: named("bg"), text: named("text"), muted: named("muted"), line: named("line-strong") };
-    this.hues = Array.from({ length: HUE_COUNT + 1 }, (_, hue) => hue && named(`c${hue}`));
-    this.packedHues = this.hues.map((hue) => hue && new Uint32Array(Uint8Array.of(...channels(hue), 0).buffer)[0]);
+    /** Hue 0 is that of no cluster. */
+    this.hues = Array.from({ length: HUE_COUNT + 1 }, (_, hue) => named(hue ? `c${hue}` : "muted"));
+    this.packedHues = this.hues.map((hue) => new Uint32Array(Uint8Array.of(...channels(hue), 0).buffer)[0]);
     this.font = getComputedStyle(this.root).fontFamily;
   }
 

@@ -17,11 +17,13 @@
  */
 
 import { count } from "../base/format.js";
-import { crossing, flippedAt, flippedBy, frozenAt, ownersAfter, shareAtHome } from "./dots.js";
+import { crossing, flippedAt, flippedBy, FLOWS_MAX, flowsBetween, frozenAt, ownersAfter, shareAtHome } from "./dots.js";
 import { fewCaption, isGrouped, lastTrafficOf, oneClusterCaption, presentCaption, presentFacts, RARE_PCT } from "./atrest.js";
-import { aboutDots, accounts, percent, scaleOf, unbroken } from "./idioms.js";
+import { framesOf } from "./division.js";
+import { frameCaption, frameFacts } from "./divisionstory.js";
+import { aboutDots, aboutNets, accounts, hasHulls, percent, scaleOf, unbroken } from "./idioms.js";
 
-export const PHASES = { traffic: "Traffic", groups: "Groups", plan: "Plan", move: "Move", result: "Result" };
+export const PHASES = { traffic: "Traffic", groups: "Groups", divide: "Divide", plan: "Plan", move: "Move", result: "Result" };
 const STATES = Object.keys(PHASES);
 const LASTS_MS = { traffic: 2_400, groups: 3_400, plan: 3_000, result: 3_000 };
 /** Moves that are over play again in their real time, within these bounds. */
@@ -91,7 +93,7 @@ function trafficCaption(content, tense) {
   if (!run && now) return presentCaption(content);
   if (picture.clusters.length === 1) return oneClusterCaption(picture);
   if (run?.own_traffic && run.step === "observing") {
-    return "The bank sends trial transfers of 0, so that there is traffic to plan for.";
+    return "The bank sends trial transfers of 0, so that there is traffic to plan for. A hull is a bill that three or four accounts share.";
   }
   if (picture.verdict === "few") {
     const crossed = crossing(picture.ties, picture.owners);
@@ -99,6 +101,7 @@ function trafficCaption(content, tense) {
   }
   const share = run?.before?.cross_shard_pct ?? now?.headline.cross_shard_pct ?? picture.cross_shard_pct;
   if (share === null || sawNothing(run)) return `${aboutDots(picture)} Its colour is the cluster that ${tense("owns", "owned")} it.`;
+  if (hasHulls(picture)) return `${aboutDots(picture)} ${aboutNets(tense("are cut, and need", "were cut, and needed"))}`;
   return `${aboutDots(picture)} ${share < RARE_PCT ? "Only the few red" : "Red"} transfers ${tense("cross clusters, and need", "crossed clusters, and needed")} two-phase commit.`;
 }
 
@@ -118,7 +121,9 @@ function groupsCaption({ picture }, tense) {
 function planCaption({ picture, run }, tense) {
   const { total } = run.progress;
   const willMove = `${accounts(total)} ${tense("will", total === 1 ? "was to" : "were to")}`;
-  const waiting = `${willMove} move, from the outer rings along the arrows.`;
+  // A few accounts stand on no ring, and many routes get no arrows.
+  const hasArrows = picture.verdict !== "few" && flowsBetween(picture.owners, picture.targets).length <= FLOWS_MAX;
+  const waiting = `${willMove} move${hasArrows ? ", from the outer rings along the arrows" : ""}.`;
   if (isSteered(run)) {
     const from = `${run.purpose === "drain" ? "leave" : "move to"} cluster ${run.cluster}`;
     // Without traffic of its own, it is drawn with groups that it was not planned for.
@@ -142,7 +147,7 @@ function failoverCaption(failovers) {
     : `Cluster ${cluster} has lost its leader. Its moves go on once another is elected.`;
 }
 
-function moveCaption({ run, failovers = [] }, tense) {
+function moveCaption({ picture, run, failovers = [] }, tense) {
   if (run.reason && !isOver(run)) return sentence(run.reason);
   if (run.status === "paused") return "Paused. What has moved stays moved, and the bank keeps serving.";
   if (run.step === "measuring") return "The last batch is committed. The bank measures what it has gained.";
@@ -150,7 +155,7 @@ function moveCaption({ run, failovers = [] }, tense) {
   const meanwhile = `while the bank ${tense("keeps", "kept")} serving.`;
   if (run.purpose === "drain") return `Cluster ${run.cluster} ${tense("hands", "handed")} its accounts over, ${meanwhile}`;
   if (isSteered(run)) return `Cluster ${run.cluster} ${tense("takes", "took")} over ${accounts(run.progress.total)}, ${meanwhile}`;
-  return `The accounts ${run.origin === "rollback" ? tense("go back", "went back") : `at the rim ${tense("move", "moved")}`} in batches, ${meanwhile}`;
+  return `The accounts ${run.origin === "rollback" ? tense("go back", "went back") : `${picture.verdict === "few" ? "" : "at the rim "}${tense("move", "moved")}`} in batches, ${meanwhile}`;
 }
 
 function refusalCaption({ cause, reason }) {
@@ -199,6 +204,7 @@ function statesOf({ picture, run }) {
   const has = {
     traffic: run.origin !== "rollback" && !isSteered(run),
     groups: run.origin !== "rollback" && !isSteered(run) && hasGroups && run.state !== "traffic",
+    divide: run.origin !== "rollback" && isPlanned && framesOf(picture).length > 0,
     plan: run.origin !== "rollback" && isPlanned,
     move: isPlanned && Boolean(run.started),
     result: isOver(run),
@@ -206,7 +212,7 @@ function statesOf({ picture, run }) {
   return STATES.filter((state) => has[state]);
 }
 
-/** One beat of stage/player.js for each state so far. */
+/** One beat of stage/player.js for each state so far, and in the state "divide" one for each `frame`. */
 export function beatsOf(content) {
   const { picture, run, batches = [] } = content;
   const captions = { traffic: trafficCaption, groups: groupsCaption, plan: planCaption, move: moveCaption, result: resultCaption };
@@ -216,7 +222,11 @@ export function beatsOf(content) {
   if (!run && content.now && isGrouped(picture)) layouts.traffic = "homes";
   // Without groups there are no homes to show, and the dots leave from where they stand.
   const isPlain = !picture.group_count && (isSteered(run) || run?.origin === "rollback");
-  return statesOf(content).map((state, index, { length }) => {
+  const beatOfFrame = (frame) => ({
+    kind: "divide", phase: PHASES.divide, frame, caption: frameCaption(frame, picture.division), layout: frame.kind === "contract" ? "groups" : "homes", lasts: frame.lasts,
+  });
+  return statesOf(content).flatMap((state, index, { length }) => {
+    if (state === "divide") return framesOf(picture).map(beatOfFrame);
     const told = [captions[state]({ batches, ...content }, tenseOf(content)), index === length - 1 && SINCE[content.since]].filter(Boolean).join(" ");
     return { kind: state, phase: PHASES[state], caption: content.offlineCaption ?? told, layout: isPlain ? "traffic" : layouts[state] ?? state, lasts: LASTS_MS[state] ?? moveMs, isLive: state === "move" && !isOver(run) };
   });
@@ -229,13 +239,14 @@ function planFacts({ predicted: { unseen_pct: unseen, paid_after: paidAfter } })
 }
 
 /** The small print beside the phases. */
-export function factsOf(content, state, moved) {
+export function factsOf(content, state, moved, frame) {
   const { picture, run, now } = content;
   const facts = {
     traffic: () => (run?.observing
       ? `${count(run.observing.transactions)} of about ${count(run.observing.needed)} transfers seen`
       : !run && now && presentFacts(content)),
     groups: () => (run?.step === "searching" ? "searching for a plan…" : picture.group_count > 0 && picture.inside_pct !== null && `if no group is split, at most ${percent(100 - picture.inside_pct)} would cross`),
+    divide: () => frameFacts(frame, picture.division),
     plan: () => planFacts({ ...run, predicted: run.predicted ?? {} }),
     move: () => `${count(moved)} of ${count(run.progress.total)} moved`,
     result: () => run.started && `${count(run.progress.moved)} moved`,

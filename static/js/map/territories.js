@@ -8,7 +8,7 @@
  * @typedef {object} Layout
  * @property {Map<number, Land>} lands the territory of each cluster; none in the layout "groups"
  * @property {(Circle & {dots: number[], cluster?: number})[]} discs one around each group, or its part in one cluster
- * @property {Circle & {disc: Circle}} [lens] where one of the discs is shown magnified
+ * @property {Circle} [lens] where the picture's `lens`, one group with its nets, is shown magnified
  * @property {(dot: number, owner: number) => Seat} seat
  * @property {(from: number, to: number, a: Circle, b: Circle) => {x: number, y: number}} bend the control point of a way
  *   from `a` in one cluster to `b` in another
@@ -50,20 +50,10 @@ const IDLE = 0.16;
 const CROWD = 0.4;
 
 /** A fixed number from 0 to 1 for each integer, in no order. */
-function scatter(number) {
+export function scatter(number) {
   const mixed = Math.imul(number ^ (number >>> 15), 0x2c1b3c6d);
   const twice = Math.imul(mixed ^ (mixed >>> 12), 0x297a2d39);
   return ((twice ^ (twice >>> 15)) >>> 0) / 2 ** 32;
-}
-
-function groupBy(items, keyOf) {
-  const groups = new Map();
-  for (const item of items) {
-    const key = keyOf(item);
-    if (groups.has(key)) groups.get(key).push(item);
-    else groups.set(key, [item]);
-  }
-  return groups;
 }
 
 export const polar = ({ x, y }, distance, angle) => ({ x: x + distance * Math.cos(angle), y: y + distance * Math.sin(angle) });
@@ -209,10 +199,10 @@ function trafficLayout(picture, box, hubs, owners) {
   const { lands, bend, radius } = landsOf(picture, box);
   const seats = [];
   const isBehind = (dot) => (picture.verdict === "few" || (picture.transactions > 0 && picture.per_idle_dot > picture.per_dot)) && picture.loads[dot] === 0;
-  const byOwner = groupBy(shuffled(picture, [...picture.dots.keys()]), (dot) => owners[dot]);
+  const byOwner = Map.groupBy(shuffled(picture, [...picture.dots.keys()]), (dot) => owners[dot]);
   const most = Math.max(...[...byOwner.values()].map((dots) => dots.length));
   for (const [cluster, all] of byOwner) {
-    for (const [pale, dots] of groupBy(all, isBehind)) {
+    for (const [pale, dots] of Map.groupBy(all, isBehind)) {
       const isInFront = !pale && dots.length < all.length;
       const outer = radius * (isInFront ? 0.86 : 0.97 * Math.sqrt(all.length / most));
       sunflower(lands.get(cluster), dots.length, outer, 0, pitchMaxOf(box)).forEach((seat, index) => {
@@ -285,21 +275,23 @@ function packWide(discs, aspect) {
   }
 }
 
-/** If most groups are too small to see into, a lens in the lower right corner magnifies one near it. */
-function lensOn(discs, { width, height, unit }) {
-  const r = Math.min(0.27 * height, 0.3 * width);
-  const lens = { x: width - r - 0.5 * unit, y: height - r - 2 * unit, r };
-  const small = discs.filter((disc) => disc.r < r / 4.75);
-  if (small.length <= 0.9 * discs.length) return undefined;
-  const distance = ({ x, y }) => Math.hypot(x - lens.x + r, y - lens.y + r);
-  return { ...lens, disc: small.reduce((best, disc) => (distance(disc) < distance(best) ? disc : best)) };
+/** The lens takes the right side of a wide `box`, or the bottom of a narrow one. Returns it, and the box that is left. */
+export function besideLens(box) {
+  const { width, height, unit } = box;
+  const isWide = width > height;
+  const r = isWide ? Math.min((height - 7 * unit) / 2, 0.14 * width) : Math.min(0.17 * height, 0.3 * width);
+  const lens = { x: width - Math.max(r + 0.5 * unit, 7 * unit), y: height - r - 3.6 * unit, r };
+  return { lens, rest: isWide ? { ...box, width: lens.x - r - unit } : { ...box, height: lens.y - r - 0.5 * unit } };
 }
+
+/** The nets of a few transfers are plain to see without a lens. */
+export const hasLens = ({ lens, verdict }) => lens?.length > 0 && verdict !== "few";
 
 /** Dots stand with those that they trade with, whoever owns them. Accounts without traffic fade away. */
 function groupsLayout(picture, box, hubs) {
   const { width, height, unit } = box;
   const trading = shuffled(picture, [...picture.dots.keys()].filter((dot) => picture.loads[dot] > 0));
-  const discs = discsOf(groupBy(trading, (dot) => picture.groups[dot]));
+  const discs = discsOf(Map.groupBy(trading, (dot) => picture.groups[dot]));
   const top = width > height ? 1.6 * unit : 5 * unit;
   const room = { x: width / 2, y: (height - top) / 2 };
   const seats = [];
@@ -313,7 +305,7 @@ function groupsLayout(picture, box, hubs) {
   const pitch = Math.min(SPREAD_MAX * pitchMaxOf(box), (2 * room.x) / (right - left), (2 * room.y) / (lower - upper));
   const centre = { x: room.x - (pitch * (left + right)) / 2, y: top + room.y - (pitch * (upper + lower)) / 2 };
   layout.discs = seatInDiscs(discs, centre, pitch, { seats, hubs, box });
-  if (layout.discs.length > 0) return { ...layout, lens: lensOn(layout.discs, box) };
+  if (layout.discs.length > 0) return layout;
   // Without groups there is one crowd, which fills the picture.
   const stretch = { x: room.x / (pitch * discs[0].r), y: room.y / (pitch * discs[0].r) };
   for (const dot of trading) {
@@ -325,7 +317,7 @@ function groupsLayout(picture, box, hubs) {
 
 /** The dots that leave a cluster queue along its rim, on the side of their target, in the plan's order. */
 function seatAtRim(leaving, ring, { targets }, heading, seats) {
-  const byTarget = [...groupBy(leaving, (dot) => targets[dot])].sort(([a], [b]) => heading(a) - heading(b));
+  const byTarget = [...Map.groupBy(leaving, (dot) => targets[dot])].sort(([a], [b]) => heading(a) - heading(b));
   const start = heading(byTarget[0][0]) - (Math.PI * byTarget[0][1].length) / leaving.length;
   const turn = ({ x, y }) => (Math.atan2(y - ring.y, x - ring.x) - start + 4 * Math.PI) % (2 * Math.PI);
   const queue = byTarget.flatMap(([, dots]) => dots);
@@ -345,11 +337,11 @@ function homesLayout(picture, box, hubs, hasRim) {
   const all = shuffled(picture, [...picture.dots.keys()]);
   const staying = all.filter((dot) => owners[dot] === targets[dot]);
   const leaving = picture.order ?? all.filter((dot) => owners[dot] !== targets[dot]).sort((a, b) => groups[a] - groups[b]);
-  const leavingFrom = groupBy(leaving, (dot) => owners[dot]);
-  const idleIn = groupBy(staying.filter((dot) => loads[dot] === 0), (dot) => owners[dot]);
-  const settling = groupBy([...staying.filter((dot) => loads[dot] > 0), ...leaving], (dot) => targets[dot]);
+  const leavingFrom = Map.groupBy(leaving, (dot) => owners[dot]);
+  const idleIn = Map.groupBy(staying.filter((dot) => loads[dot] === 0), (dot) => owners[dot]);
+  const settling = Map.groupBy([...staying.filter((dot) => loads[dot] > 0), ...leaving], (dot) => targets[dot]);
   const packs = clusters.map((cluster) => {
-    const discs = packRound(discsOf(groupBy(settling.get(cluster) ?? [], (dot) => groups[dot])));
+    const discs = packRound(discsOf(Map.groupBy(settling.get(cluster) ?? [], (dot) => groups[dot])));
     const inner = reachOf(discs);
     const waiting = hasRim ? leavingFrom.get(cluster)?.length ?? 0 : 0;
     return { cluster, discs, inner, waiting, outer: waiting ? Math.max(inner + 1.5, Math.sqrt((inner + 1) ** 2 + RIM_ROOM * waiting)) : inner };
@@ -387,5 +379,7 @@ export function layoutOf(name, picture, box, owners = picture.owners) {
   const hubs = hubsOf(picture);
   if (name === "traffic") return trafficLayout(picture, box, hubs, owners);
   if (name === "homes") return homesLayout({ ...picture, owners, targets: owners, order: [] }, box, hubs, false);
-  return name === "groups" ? groupsLayout(picture, box, hubs) : homesLayout(picture, box, hubs, name === "plan");
+  if (name !== "groups") return homesLayout(picture, box, hubs, name === "plan");
+  const { lens, rest = box } = hasLens(picture) ? besideLens(box) : {};
+  return { ...groupsLayout(picture, rest, hubs), lens };
 }

@@ -24,7 +24,8 @@ export function untangle(seats, { ties, owners, bend, placesIn }) {
     const { x, y, r } = seats[dot];
     seats[dot] = { x, y, r: SHRUNK * r };
   }
-  const costOf = (movers, care) => ties.reduce((sum, [from, to]) => {
+  const edges = ties.flatMap((ends) => (ends.length === 2 ? [ends] : ends.map((dot, index) => [dot, ends.at(index - 1)])));
+  const costOf = (movers, care) => edges.reduce((sum, [from, to]) => {
     const [a, b] = [seats[from], seats[to]];
     const via = bend(owners[from], owners[to], a, b);
     const near = movers.includes(from) || movers.includes(to) ? dots : movers;

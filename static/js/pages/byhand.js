@@ -21,7 +21,7 @@ import { toast } from "../shell/toasts.js";
 const GRAPH = ["nets", "sides", "limit"];
 const LABELS = ["accounts", "clusters"];
 /** What a link says about where its graph comes from. */
-const ORIGIN = [...LABELS, "unweighted"];
+const ORIGIN = [...LABELS, "unweighted", "without"];
 const FIELDS = [
   "exercise",
   "story",
@@ -63,7 +63,11 @@ function go(fields) {
 function labelsOf(link, count) {
   const [accounts, clusters] = LABELS.map((name) => listOf(link[name]).map(Number));
   const fits = (numbers, length) => numbers.length === length && numbers.every((number) => number > 0);
-  return { accounts: fits(accounts, count) ? accounts : [], clusters: fits(clusters, 2) ? clusters : [1, 2] };
+  return {
+    accounts: fits(accounts, count) ? accounts : [],
+    clusters: fits(clusters, 2) ? clusters : [1, 2],
+    lacksPins: Boolean(link.without),
+  };
 }
 
 function stepOf({ at }) {
@@ -206,6 +210,9 @@ class ByHand {
   #begin({ link, story, exercise, practice, lessons }) {
     Object.assign(this, { link, story, exercise, practice, lessons, own: null, hasEnded: false });
     show(this.parts.unweighted, Boolean(link.unweighted));
+    const without = listOf(link.without).map(Number);
+    show(this.parts.without, without.length > 0);
+    text(this.parts.absent, `account${without.length === 1 ? "" : "s"} ${without.length > 4 ? `${without.slice(0, 3).join(", ")} and others` : without.join(", ")}`);
     this.banner.sandbox = practice;
     this.banner.begin(exercise);
     const { title = "The partitioner by hand" } = story ?? exercise ?? {};

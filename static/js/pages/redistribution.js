@@ -1,34 +1,13 @@
-/** The page of one redistribution: the map and its time line, the partitioner's search as another view, and charts below. */
+/** The page of one redistribution: the map and its time line, and charts below. */
 
 import { find, show, text } from "../base/dom.js";
-import { bestSearch, drawSearch } from "../partitioner/search.js";
 import { courseRows, measuredRows, moveCharts } from "../charts/movecharts.js";
 import { LiveMap } from "../panels/livemap.js";
 import { MoveTimeline } from "../panels/movetimeline.js";
-import { startViews } from "../panels/views.js";
+import { drawWhy } from "../panels/whynets.js";
 import { read, repeat } from "../base/rest.js";
 
 const CHARTS_MS = 2_000;
-
-function startSearch(live) {
-  const drawing = find("[data-layer=search] svg");
-  const draw = () => {
-    const { picture } = live.content;
-    const search = picture && bestSearch(picture);
-    show(find("#map-folded [data-view]"), Boolean(search));
-    if (!search || !drawing.clientWidth) return;
-    drawSearch(drawing, search, picture.cross_shard_pct);
-    text(find("[data-search=method]"), search.method);
-  };
-  startViews((view) => {
-    find(".map-surface").inert = view !== "map";
-    show(find(".map-views"), view !== "map");
-    if (view !== "map") find(".map-views button").focus({ preventScroll: true });
-    draw();
-  });
-  new ResizeObserver(draw).observe(drawing);
-  live.addEventListener("step", draw);
-}
 
 /** Their document has every move, so it is read only while the charts are in sight. */
 function startCharts(live, onTheme) {
@@ -68,6 +47,9 @@ export function start(shell) {
   const timeline = new MoveTimeline(find("#timeline"), shell.onTheme);
   live.addEventListener("content", () => timeline.update(live.content));
   live.map.onMoment = (time) => timeline.chart.showMoment(time);
-  startSearch(live);
   startCharts(live, shell.onTheme);
+  const showWhy = () => drawWhy(live.content.picture).catch(reportError);
+  live.addEventListener("step", showWhy);
+  document.addEventListener("htmx:after:swap", showWhy);
+  shell.onTheme(showWhy);
 }

@@ -20,6 +20,7 @@ import { markSlowMotion, OFFLINE_CAPTION } from "../shell/frame.js";
 import { toast } from "../shell/toasts.js";
 import { showAmbient } from "./ambient.js";
 import { MapCommands } from "./mapcommands.js";
+import { MapFinder } from "./mapfinder.js";
 import { MapPictures } from "./mappictures.js";
 import { ClusterControls, MoveForm } from "./steering.js";
 
@@ -69,6 +70,7 @@ export class LiveMap extends EventTarget {
       links: (account) => this.#linksOf(account),
       onChoice: (account) => writeToUrl({ account }),
     });
+    this.finder = new MapFinder(this.map.view.card);
     this.#listen(actions);
     // Every poll settles, so `repeat` has no error to report.
     repeat(
@@ -205,7 +207,7 @@ export class LiveMap extends EventTarget {
     this.shown.incarnation = store.head.inc;
     const { run = null, batches = [], readUs } = this.key ? await this.#readRun(now) : {};
     const content = { ...this.content, run, batches, readUs, now: isOver(run) ? null : now };
-    const isInUse = Boolean(map.view.card.account) || store.held;
+    const isInUse = Boolean(map.view.card.account || map.view.card.net) || store.held;
     content.picture = await this.#pictures.pictureFor(content, { head: store.head, state: map.state, isInUse });
     if (run?.started && (this.isPlanPage || isOver(run)))
       content.timeline = await read(`redistributions/${this.key}/timeline/`);
@@ -334,6 +336,7 @@ export class LiveMap extends EventTarget {
   #showControls() {
     const { map, store, content } = this;
     this.commands.update(content, map.state);
+    this.finder.update();
     const showsBank = !this.isPlanPage && this.#isAtHome() && (!content.run || isOver(content.run));
     const canSteer = showsBank && !store.held && !this.#isOffline && this.#form.is !== "sending";
     this.clusterControls.update(map.view.picture, canSteer ? this.#now : null);

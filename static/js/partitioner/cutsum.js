@@ -34,7 +34,7 @@ const share = (part, pins) => `${pins ? ["becomes cut: ", "stays cut: ", "leaves
 export const netList = (context, panel) => sumOf(context, panel, { heading: "The nets", say: weight, valueOf: (net) => net.weight });
 
 export const cutSum = (context, panel) => sumOf(context, panel, {
-  heading: "These cross clusters now", say: transfers, total: ["The cut, in all", transfers(context.scene.cut)],
+  heading: "These cross clusters now", say: (count, pins) => transfers(count, context.scene.lacksPins ? [] : pins), total: ["The cut, in all", transfers(context.scene.cut)],
   valueOf: (net) => net.weight * isCut(net, context.scene.sides),
   ...(context.scene.hasTerms && { heading: "The nets that are cut", say: weight, total: ["The cut", String(context.scene.cut)] }),
 });

@@ -22,9 +22,9 @@ export const partOfGain = (net, { sides, chosen }) => (
 const lossOf = (scene) => scene.nets.reduce((sum, net) => sum - Math.min(0, partOfGain(net, scene)), 0);
 const moves = (count) => (count === 1 ? "1 move" : `${count} moves`);
 
-function baseOf({ names, accounts, clusters, limit, flat, graph }, { members, nets }) {
+function baseOf({ names, accounts, clusters, lacksPins, limit, flat, graph }, { members, nets }) {
   const highest = Math.max(...flat.passes.flatMap(({ positions }) => positions.map(({ cut }) => cut)));
-  return { names, accounts, clusters, limit, members, nets, highest, subject: graph.nets };
+  return { names, accounts, clusters, lacksPins, limit, members, nets, highest, subject: graph.nets };
 }
 
 /** A graph may be too small to be coarsened. */

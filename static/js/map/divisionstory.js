@@ -1,0 +1,55 @@
+/** What the map says of each `Frame` (division.js) of the step *Divide*. */
+
+import { count } from "../base/format.js";
+import { accounts } from "./idioms.js";
+
+const WHOLE_GROUPS = "whole groups";
+const precisely = (share) => `${share.toFixed(1)} %`;
+
+/** The forecast's planner moves many accounts in each round, so it is not FM. */
+const refinerOf = ({ method }) => (method.startsWith("forecast") ? "The planner" : "FM");
+
+const CAPTIONS = {
+  contract: (_, { method }) =>
+    `Accounts and their nets form a hypergraph. The planner contracts ${
+      method === WHOLE_GROUPS ? "each group into one vertex" : "accounts that share nets into ever fewer vertices"
+    }.`,
+  place(_, { method }) {
+    if (method === WHOLE_GROUPS) return "Each group gets a cluster: where most of its accounts are, if there is room. No net inside a group is cut.";
+    if (method === "v-cycle") return "The vertices start in the clusters that an earlier multilevel search gave them.";
+    return "This small hypergraph is divided among the clusters, so that few nets are cut.";
+  },
+  unfold: (_, division) =>
+    division.method === WHOLE_GROUPS
+      ? "The vertices unfold into their accounts again."
+      : `The vertices unfold, level by level. On each, ${refinerOf(division).replace("The", "the")} moves those that lower the cut.`,
+  refine: ({ moved }, division) =>
+    `${refinerOf(division)} tries single accounts in other clusters, and ${moved ? `moves ${count(moved)} of them` : "finds no move that pays"}.`,
+  settle: ({ moved }) => `The price of a move and the limits of the plan give ${accounts(moved)} another cluster.`,
+  choice: (_, { why }) => why,
+};
+
+export const frameCaption = (frame, division) => CAPTIONS[frame.kind](frame, division);
+
+export const frameFacts = (frame, { method, compared_on: comparedOn }) =>
+  frame.kind === "choice" && comparedOn === "trial"
+    ? "compared in a trial, without the newest transfers"
+    : `on paper only · method: ${method}`;
+
+/** @returns {import("./figures.js").Figures} */
+export function frameFigures(frame, { cut_pct: before, transactions, candidates }) {
+  const meters = [{ was: before, value: frame.cut_pct }];
+  if (frame.kind === "choice") {
+    const [share, rate] = candidates.map(({ method, cut_pct: cut, moves }, place) => ({
+      values: [precisely(cut)],
+      label: `${place ? "not chosen" : "chosen"}: ${method}, ${count(moves)} moves`,
+    }));
+    return { share, rate, meters: candidates.map(({ cut_pct: value }) => ({ was: before, value })) };
+  }
+  const cuts = frame.kind === "contract" ? [before] : [before, frame.cut_pct];
+  return {
+    share: { values: cuts.map(precisely), label: `the cut, of ${count(transactions)} transfers` },
+    rate: { values: [count(frame.vertices)], label: frame.level ? `vertices, joined by ${count(frame.nets)} transfers` : "accounts" },
+    meters,
+  };
+}
