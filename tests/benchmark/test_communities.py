@@ -3,11 +3,16 @@
 In ``planted`` traffic all communities have the same size. In ``lfr`` traffic their sizes follow a power law.
 """
 
+from itertools import islice
+
 import numpy as np
 import pytest
 
 from consensus.benchmark.communities import KINDS, Traffic
 from consensus.benchmark.generator import LoadError
+from consensus.benchmark.options import build_options
+from consensus.benchmark.population import Population
+from consensus.protocol.topology_file import generate
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -34,6 +39,17 @@ def test_expected_share_of_transfers_stays_inside_a_community(kind: str, expecte
     pairs = traffic.transfers(20_000).accounts.reshape(-1, 2)
     share_inside = (traffic.community[pairs[:, 0]] == traffic.community[pairs[:, 1]]).mean()
     assert expected_share - 0.01 < share_inside < expected_share + 0.04
+
+
+@pytest.mark.parametrize(
+    ("given", "share"), [({}, 0.1), ({"bills": 50}, 0.5), ({"bills": 0}, 0), ({"bulk": 100}, 0)]
+)
+def test_the_preset_has_the_chosen_share_of_bills_and_each_keeps_the_money(given, share) -> None:
+    options = build_options({"preset": "communities", **given})
+    sent = [each.legs for each in islice(Population(generate(), options).operations(), 2_000)]
+    assert options.bill_pct == 100 * share
+    assert np.mean([len(legs) > 4 for legs in sent]) == pytest.approx(share, rel=0.2)
+    assert all(sum(legs[1::2]) == 0 and 2 * len(set(legs[::2])) == len(legs) <= 8 for legs in sent)
 
 
 def test_lfr_communities_differ_in_size_and_planted_ones_do_not() -> None:

@@ -251,11 +251,11 @@ def test_the_default_bank_aborts_alike_before_and_after(monkeypatch):
     def aborted_pct(transfers):
         aborted = 0
         for operation in islice(operations, transfers):
-            payer, _, payee, amount = operation.legs
-            paid = amount * (balances[payer] >= amount)
-            balances[payer] -= paid
-            balances[payee] += paid
-            aborted += not paid
+            changes = dict(zip(operation.legs[::2], operation.legs[1::2], strict=True))
+            is_paid = all(balances[account] + change >= 0 for account, change in changes.items())
+            for account, change in changes.items():
+                balances[account] += change * is_paid
+            aborted += not is_paid
         return 100 * aborted / transfers
 
     # Planning and moving take a time, not a count. Here a fast machine pays four phases' worth in it.

@@ -198,6 +198,11 @@ def test_a_ratio_names_what_sets_the_runs_apart(fast: Any, slow: Any, named: lis
         (make_run(1, 900, mix="smallbank"), make_run(2, 200), ["smallbank in run 1", "transfers in run 2"]),
         (make_run(1, 900, read_pct=100.0), make_run(2, 200), ["only reads in run 1"]),
         (make_run(1, 900, population="communities"), make_run(2, 200), ["communities in run 1"]),
+        (
+            make_run(1, 900, population="communities", bill_pct=10.0),
+            make_run(2, 200, population="communities"),  # as stored before there were bills
+            ["shared bills in run 1", "communities in run 2"],
+        ),
         (replay_of(1, 900, "a.csv"), replay_of(2, 200, "b.csv"), ["different files"]),
         (replay_of(1, 900, "a.csv"), make_run(2, 200), ["a file in run 1", "transfers in run 2"]),
         (replay_of(1, 900, "a.csv"), replay_of(2, 200, "a.csv", length_s=10), ["Run 2 kept to the times"]),

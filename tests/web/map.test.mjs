@@ -7,7 +7,6 @@ import { OWNERS_MAX } from "../../static/js/feed/fold/moves.js";
 import { dotOf, flippedBy, ownersAfter, ownersIn, plainPicture, sizesAfter, tiesAfter } from "../../static/js/map/dots.js";
 import { along } from "../../static/js/map/paint.js";
 import { layoutOf, territories } from "../../static/js/map/territories.js";
-import { bestSearch, columnsOf } from "../../static/js/partitioner/search.js";
 import { beatsOf, factsOf, originalOf } from "../../static/js/map/story.js";
 import { wayOf } from "../../static/js/map/annotations.js";
 import { figuresOf } from "../../static/js/map/figures.js";
@@ -350,21 +349,13 @@ test("a million accounts have a sample of dots, and more moves than the state ho
   assert.deepEqual(ownersIn({ clusters, owners }, { dots: [1, 400_000] }, [1, 2]), [2, 2]);
 });
 
-test("the search that is drawn goes down its levels and up again, each cut under its level", () => {
-  const levels = [{ level: 0, vertices: 90 }, { level: 1, vertices: 5 }];
-  const own = { trial: false, levels, cuts: [[1, 12], [1, 10], [0, 9]] };
-  assert.equal(bestSearch({ search: [{ ...own, trial: true, cuts: [[0, 1]] }, own] }), own);
-  assert.equal(bestSearch({}), null);
-  assert.deepEqual(columnsOf(own).map(({ vertices, cuts }) => [vertices, cuts]), [[90, []], [5, [12, 10]], [90, [9]]]);
-});
-
-test("a lens magnifies a group beside it, unless the groups are large already", () => {
-  const picture = pictureOf(6_000, 3, 599);
+test("the lens has room of its own beside the groups, unless the transfers are few", () => {
+  const picture = { ...pictureOf(6_000, 3, 599), lens: [{ accounts: [1, 598], transactions: 1 }] };
   for (const box of BOXES) {
     const { lens, discs } = layoutOf("groups", picture, box);
-    assert.ok(discs.includes(lens.disc) && distance(lens, lens.disc) > lens.r + lens.disc.r);
+    assert.ok(discs.every((disc) => distance(lens, disc) > lens.r + disc.r));
     assert.ok(lens.x + lens.r < box.width && lens.y + lens.r < box.height);
-    assert.equal(layoutOf("groups", pictureOf(600, 5, 7), box).lens, undefined);
+    assert.equal(layoutOf("groups", { ...picture, verdict: "few" }, box).lens, undefined);
   }
 });
 

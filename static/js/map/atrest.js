@@ -69,7 +69,7 @@ function newerSentence(ties) {
 const CAPTIONS = {
   flowing(content) {
     const dots = aboutDots(content.picture);
-    if (hasHulls(content.picture)) return `${dots} ${aboutNets("are cut, and need")}`;
+    if (hasHulls(content.picture)) return aboutNets(content.picture, "are cut, and need");
     if (content.now.headline.cross_shard_pct < RARE_PCT)
       return `${dots} Most who pay each other share a cluster: only the red transfers cross.`;
     return `${dots} Red transfers need two-phase commit.${hasNothingToGain(content) ? "" : " Redistribute tries to make them rare."}`;

@@ -83,7 +83,7 @@ export class AccountCard extends EventTarget {
     const { picture, owners } = this.picture.scene;
     const clusters = new Set(ends.map((dot) => owners[dot])).size;
     const state = clusters > 1 ? `It is cut: its accounts are in ${clusters} clusters.` : "Here it is whole, in one cluster.";
-    text(this.parts.title, `A net of ${ends.length} accounts`);
+    text(this.parts.title, `A net of ${ends.length}`);
     text(this.parts.where, `${transfers(weight)} had exactly these accounts. ${state}`);
     this.parts.partners.replaceChildren(make("span"), ...ends.map((dot) => chipOf(picture.dots[dot], owners[dot])));
   }

@@ -26,8 +26,8 @@ export function scaleOf({ per_dot: each, per_idle_dot: idle, transactions }) {
 }
 
 export const hasHulls = ({ ties }) => ties.some((ends) => ends.length > 2);
-export const aboutNets = (areCut) =>
-  `Each line or hull is a transfer: a net of the hypergraph. Red nets ${areCut} two-phase commit.`;
+export const aboutNets = (picture, areCut) =>
+  `${picture.dots.length < picture.accounts ? `${scaleOf(picture)}. ` : ""}Accounts and transfers are the vertices and nets of a hypergraph. Red nets ${areCut} two-phase commit.`;
 
 export const aboutDots = (picture) =>
   picture.dots.length < picture.accounts ? `${scaleOf(picture)}.` : "Each dot is an account.";

@@ -22,7 +22,7 @@ import { make } from "../base/dom.js";
 import { drawFlows, drawHubNames, drawLens } from "./annotations.js";
 import { layoutOfFrame } from "./division.js";
 import { dotNear, hubsOf, isCut } from "./dots.js";
-import { dotsOf, drawHull, netsIn, NUMBERED_PX, weighed } from "./nets.js";
+import { dotsOf, drawHull, FEW_NETS, netsIn, NUMBERED_PX, weighed, widest } from "./nets.js";
 import { layoutOf } from "./territories.js";
 import { along, Paint } from "./paint.js";
 
@@ -32,14 +32,14 @@ const FLIGHT_MS = 1_100;
 const STAGGER_MS = 260;
 const ZOOM_MS = 600;
 const ZOOM_MAX = 14;
+/** The width of a card (css/map.css). */
+const CARD_UNITS = 18;
 const GROW_MS = 800;
 /** Dots that have come to the layout "traffic" or "homes" get proper seats once nothing has moved for this long. */
 const SETTLE_MS = 2_500;
 const TIES_MAX = 420;
 const AMBIENT_TIES_MAX = 24;
 const TRAILS_MAX = 160;
-/** So many of the newest ties with three or more accounts are drawn. More hulls would hide each other. */
-const HULLS_MAX = 4;
 /** So many accounts of a few transfers keep their numbers even where there is little room. */
 const NUMBERED_MAX = 24;
 /** In square pixels. A smaller picture has numbers only while an account is in focus. */
@@ -158,7 +158,7 @@ export class MapPicture extends EventTarget {
     if (isFirst) this.#takePicture();
     this.#chooseNumbered();
     this.camera = { x: width / 2, y: height / 2, r: width };
-    this.#lay(isFirst && Boolean(this.scene.arrange));
+    this.#lay(isFirst ? Boolean(this.scene.arrange) : Boolean(this.change));
     this.#draw(performance.now());
   }
 
@@ -243,6 +243,9 @@ export class MapPicture extends EventTarget {
     const { box, focus } = this;
     if (!box) return;
     let to = { x: box.width / 2, y: box.height / 2, r: box.width };
+    // The card of a net must not hide one of its accounts, so the map makes way.
+    const wider = box.width ** 2 / (box.width - CARD_UNITS * box.unit);
+    if (focus?.dot < 0 && box.width > 2 * CARD_UNITS * box.unit) to = { ...to, x: wider / 2, r: wider };
     if (focus?.zooms && this.marks[focus.dot].owner) {
       const { seat } = this.marks[focus.dot];
       const { x, y, r } = this.#discOf(focus.dot) ?? { ...seat, r: 0 };
@@ -374,7 +377,7 @@ export class MapPicture extends EventTarget {
   #drawTie(ends, { alpha, width, end = 1, colour }) {
     const { paint } = this;
     if (ends.length > 2) {
-      this.#drawHull(ends, Math.min(1, 2.5 * alpha) * end, Math.max(1.5, width));
+      this.#drawHull(ends, { alpha: alpha * end, width });
       return;
     }
     const [payer, payee] = ends;
@@ -390,23 +393,37 @@ export class MapPicture extends EventTarget {
   }
 
   /** Its accounts are drawn large, since the hull also covers strangers. */
-  #drawHull(ends, alpha, width) {
+  #drawHull(ends, { alpha, width, standsOut }) {
     const { paint, marks } = this;
-    const pins = ends.map((dot) => this.onScreen(marks[dot])).map((at, index) => ({ ...at, r: Math.max(4, this.#radius(ends[index], at.r)) }));
+    const pins = ends.map((dot) => this.onScreen(marks[dot])).map((at, index) => ({ ...at, r: Math.max(5.5, this.#radius(ends[index], at.r)) }));
     const rim = 5 + Math.max(...pins.map(({ r }) => r));
-    drawHull(paint, pins, { crosses: !this.scene.isUndivided && isCut(ends, this.scene.owners), rim, alpha, width });
-    pins.forEach((pin, index) => paint.circle(paint.air, pin, { fill: paint.hue(this.#hueOf(marks[ends[index]])), stroke: paint.colours.surface, width: 1.5, alpha }));
+    drawHull(paint, pins, { crosses: isCut(ends, this.scene.owners), rim, alpha, width, standsOut });
+    pins.forEach((pin, index) => paint.circle(paint.air, pin, { fill: paint.hue(marks[ends[index]].owner), stroke: paint.colours.surface, width: 1.5, alpha }));
+    return pins;
+  }
+
+  /** Many hulls would hide each other, so one cut and one whole net stand for them. Only the traffic has labels. */
+  #drawExamples(hulls, alpha) {
+    const { paint, scene, box } = this;
+    const isLabelled = scene.state === "traffic";
+    for (const [crosses, alike] of Map.groupBy(hulls, ({ ends }) => isCut(ends, scene.owners))) {
+      const pins = this.#drawHull(widest(alike, (dot) => this.marks[dot].seat).ends, { alpha, width: 2.5, standsOut: isLabelled });
+      const label = `a ${crosses ? "cut" : "whole"} net of ${pins.length} accounts`;
+      const lowest = pins.reduce((a, b) => (b.y > a.y ? b : a));
+      if (isLabelled && alpha === 1) paint.label(label, paint.labelBox(label, { ...lowest, r: lowest.r + 6 }, box.unit));
+    }
   }
 
   #hueOf(mark) {
     return this.scene.isUndivided && mark.seat.r > 0 ? 0 : mark.owner;
   }
 
-  /** Few enough to tell apart: each is drawn once, with its weight. */
+  /** Each is drawn once. A few have their weights written on them. */
   #drawNets(nets, style) {
     const { paint, box } = this;
-    for (const { ends } of nets) this.#drawTie(ends, style);
-    for (const { ends, weight } of nets.length <= NUMBERED_MAX ? nets.filter((net) => net.weight > 1) : []) {
+    const paleness = Math.min(1, Math.sqrt(2 / nets.filter(({ ends }) => ends.length > 2).length));
+    for (const { ends } of nets) this.#drawTie(ends, ends.length > 2 ? { ...style, alpha: paleness * style.alpha } : style);
+    for (const { ends, weight } of nets.length <= FEW_NETS ? nets.filter((net) => net.weight > 1) : []) {
       const [a, b] = ends.map((dot) => this.marks[dot]);
       const via = this.layout.bend(a.owner, b.owner, a, b);
       const middle = (axis) => (ends.length > 2 ? ends.reduce((sum, dot) => sum + this.marks[dot][axis], 0) / ends.length : along(a[axis], via[axis], b[axis], 0.5));
@@ -436,7 +453,9 @@ export class MapPicture extends EventTarget {
       const drawn = this.scene.state === "move" ? ties.slice(-TIES_MAX / 2) : ties;
       const { lines = [], hulls = [] } = Object.groupBy(drawn.filter(({ born }) => born <= now), ({ ends }) => (ends.length > 2 ? "hulls" : "lines"));
       const colour = this.scene.isUndivided ? paint.colours.muted : undefined;
-      for (const tie of [...lines, ...hulls.slice(-HULLS_MAX)]) this.#drawTie(tie.ends, { ...(crosses(tie) ? red : style), end: grown(tie), colour });
+      for (const tie of lines) this.#drawTie(tie.ends, { ...(crosses(tie) ? red : style), end: grown(tie), colour });
+      const isCrowded = this.layout.lens || this.scene.frame || this.scene.state === "move";
+      if (!isCrowded) this.#drawExamples(hulls, visible);
       this.#drawNets(weighed(this.scene.newerTies ?? []), { alpha: visible, width: 3.5 });
     }
     const flying = this.airborne.filter(({ trip }) => trip?.flies && trip.t > 0);

@@ -11,6 +11,8 @@ import { polar } from "./territories.js";
 
 /** A dot of this radius shows its number. */
 export const NUMBERED_PX = 9;
+/** So many nets can be told apart where they overlap. */
+export const FEW_NETS = 12;
 
 /** The site's nets, `{accounts, transactions}`, as `Net`s. Those with an account that has no dot are left out. */
 export const netsIn = (picture, nets = []) =>
@@ -52,8 +54,18 @@ export function cornersOf(points) {
   return [...half(sorted), ...half(sorted.toReversed())];
 }
 
-/** One rounded shape that reaches `rim` beyond the `points`. A cut net's outline is broken. */
-export function drawHull({ air, colours }, points, { crosses, rim, alpha = 1, width = 1.5, whole = colours.text }) {
+/** The net whose hull is largest, and so plainest to see; undefined if there is none. */
+export function widest(nets, placeOf) {
+  const twiceArea = (sum, a, index, all) => sum + all.at(index - 1).x * a.y - a.x * all.at(index - 1).y;
+  const areas = nets.map(({ ends }) => cornersOf(ends.map(placeOf)).reduce(twiceArea, 0));
+  return nets[areas.indexOf(Math.max(...areas))];
+}
+
+/**
+ * One rounded shape that reaches `rim` beyond the `points`. A cut net's outline is broken.
+ * If it `standsOut`, it pales what lies below.
+ */
+export function drawHull({ air, colours }, points, { crosses, rim, alpha = 1, width = 1.5, standsOut = false }) {
   const corners = cornersOf(points);
   const outward = (a, b) => Math.atan2(b.y - a.y, b.x - a.x) - Math.PI / 2;
   air.beginPath();
@@ -62,7 +74,8 @@ export function drawHull({ air, colours }, points, { crosses, rim, alpha = 1, wi
     air.arc(corner.x, corner.y, rim, outward(before, corner), outward(corner, after));
   });
   air.closePath();
-  const colour = crosses ? colours.crosses : whole;
+  if (standsOut) Object.assign(air, { fillStyle: colours.surface, globalAlpha: 0.72 * alpha }).fill();
+  const colour = crosses ? colours.crosses : colours.muted;
   Object.assign(air, { fillStyle: colour, strokeStyle: colour, lineWidth: width, globalAlpha: 0.16 * alpha });
   air.fill();
   air.globalAlpha = alpha;
@@ -72,7 +85,7 @@ export function drawHull({ air, colours }, points, { crosses, rim, alpha = 1, wi
 }
 
 /**
- * The accounts of `nets` on a ring, where no hull covers a stranger. The first net of three or more stands out.
+ * The accounts of `nets` on a ring, where no hull covers a stranger. The widest hull stands out.
  * The dots are sorted by the picture's owners, so they keep their places whatever `owners` are shown. Returns those places.
  */
 export function drawRing(paint, circle, nets, { picture, owners }) {
@@ -82,16 +95,17 @@ export function drawRing(paint, circle, nets, { picture, owners }) {
     dots.map((dot, index) => [dot, { ...polar(circle, circle.r - 1.7 * r, (2 * Math.PI * index) / dots.length), r }]),
   );
   const strength = Math.min(1, 2.6 / Math.sqrt(nets.length));
-  const [first, ...hulls] = nets.filter(({ ends }) => ends.length > 2);
+  const hulls = nets.filter(({ ends }) => ends.length > 2);
+  const first = widest(hulls, (dot) => places.get(dot));
   const hull = ({ ends }, style) =>
     drawHull(paint, ends.map((dot) => places.get(dot)), { crosses: isCut(ends, owners), ...style });
-  for (const net of hulls) hull(net, { rim: 0.6 * r, alpha: strength, width: 1 });
+  for (const net of hulls) if (net !== first) hull(net, { rim: 0.6 * r, alpha: strength, width: 1 });
   for (const { ends, weight } of nets.filter((net) => net.ends.length === 2)) {
     const [a, b] = ends.map((dot) => places.get(dot));
     const stroke = isCut(ends, owners) ? paint.colours.crosses : paint.colours.muted;
     paint.way(a, a, b, { stroke, alpha: 1.5 * strength, width: Math.min(4, weight * (0.5 + 1.5 * strength)) });
   }
-  if (first) hull(first, { rim: 1.35 * r, width: 2.5 });
+  if (first) hull(first, { rim: 1.35 * r, width: 2.5, standsOut: nets.length > FEW_NETS });
   for (const [dot, place] of places) {
     paint.circle(paint.air, place, { fill: paint.hue(owners[dot]) });
     if (r >= NUMBERED_PX) paint.number(picture.dots[dot], place);

@@ -93,7 +93,7 @@ function trafficCaption(content, tense) {
   if (!run && now) return presentCaption(content);
   if (picture.clusters.length === 1) return oneClusterCaption(picture);
   if (run?.own_traffic && run.step === "observing") {
-    return "The bank sends trial transfers of 0, so that there is traffic to plan for. A hull is a bill that three or four accounts share.";
+    return "The bank sends trial transfers of 0, so that there is traffic to plan for. Each is one net of a hypergraph.";
   }
   if (picture.verdict === "few") {
     const crossed = crossing(picture.ties, picture.owners);
@@ -101,7 +101,7 @@ function trafficCaption(content, tense) {
   }
   const share = run?.before?.cross_shard_pct ?? now?.headline.cross_shard_pct ?? picture.cross_shard_pct;
   if (share === null || sawNothing(run)) return `${aboutDots(picture)} Its colour is the cluster that ${tense("owns", "owned")} it.`;
-  if (hasHulls(picture)) return `${aboutDots(picture)} ${aboutNets(tense("are cut, and need", "were cut, and needed"))}`;
+  if (hasHulls(picture)) return aboutNets(picture, tense("are cut, and need", "were cut, and needed"));
   return `${aboutDots(picture)} ${share < RARE_PCT ? "Only the few red" : "Red"} transfers ${tense("cross clusters, and need", "crossed clusters, and needed")} two-phase commit.`;
 }
 

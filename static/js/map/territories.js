@@ -292,7 +292,7 @@ function groupsLayout(picture, box, hubs) {
   const { width, height, unit } = box;
   const trading = shuffled(picture, [...picture.dots.keys()].filter((dot) => picture.loads[dot] > 0));
   const discs = discsOf(Map.groupBy(trading, (dot) => picture.groups[dot]));
-  const top = width > height ? 1.6 * unit : 5 * unit;
+  const top = (width > height ? 3 : 6.5) * unit;
   const room = { x: width / 2, y: (height - top) / 2 };
   const seats = [];
   const behind = trafficLayout(picture, box, hubs, picture.owners);
