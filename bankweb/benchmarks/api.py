@@ -42,12 +42,13 @@ from consensus.benchmark.ycsb_file import PropertyFile, parse_workload, unsuppor
 from consensus.protocol.topology_file import TopologyError, generate
 
 _SETTINGS_IN_NAME_MAX: Final = 4
-REDISTRIBUTED_LOAD: Final = {"preset": "communities", "amount": 1}
+REDISTRIBUTED_LOAD: Final = {"preset": "communities", "amount": 1, "bills": 0}
 """The default load of a benchmark that redistributes: groups of accounts that pay among themselves.
 
-Each transfer pays 1, so that few abort for lack of money even if the balances are as low as 10.
+Each transfer pays 1, so that few abort for lack of money even if the balances are as low as 10. Shared
+bills would empty accounts faster, so that more would abort after the moves than before.
 """
-_FREE_BESIDE_REDISTRIBUTE: Final = ("transactions", "clients", "seed", "transfer_seed")
+_FREE_BESIDE_REDISTRIBUTE: Final = ("transactions", "clients", "seed", "transfer_seed", "bills")
 
 
 def parameters_of(body: dict[str, Any]) -> dict[str, Any]:

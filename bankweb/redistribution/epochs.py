@@ -90,6 +90,10 @@ def _card(row: Benchmark, number: int, epoch: int) -> schemas.AccountPartners:
         name=names[number - 1],
         cluster=int(owners[number - 1]),
         partner_count=len(partners),
+        transactions=sum(count for _, count in partners),
+        nets=[
+            schemas.Net(sorted((number, other + 1)), count) for other, count in partners[: schemas.NETS_MAX]
+        ],
         partners=[
             {"account": other + 1, "name": names[other], "cluster": int(owners[other]), "transactions": count}
             for other, count in partners

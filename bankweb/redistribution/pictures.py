@@ -32,7 +32,6 @@ REUSE_PER_TRANSACTION_S: Final = 30e-6
 A picture of many transactions changes slowly, and computing it slows the load that it shows.
 """
 PARTNERS_MAX: Final = 30
-NETS_MAX: Final = 60
 BATCHES_MAX: Final = 2_000
 
 
@@ -196,7 +195,7 @@ async def account(number: AccountId, limit: int = PARTNERS_MAX) -> schemas.Accou
         cluster=placement.owner(number),
         partner_count=len(partners),
         transactions=sample.count,
-        nets=msgspec.convert(await asyncio.to_thread(heaviest, sample, NETS_MAX), list[schemas.Net]),
+        nets=msgspec.convert(await asyncio.to_thread(heaviest, sample, schemas.NETS_MAX), list[schemas.Net]),
         partners=[
             {
                 "account": vertex + 1,

@@ -11,6 +11,7 @@ from bankweb.runs.records import Status
 
 WAIT_MAX_S: Final = 80.0
 """The longest wait for traffic that a REST client may request."""
+NETS_MAX: Final = 60
 
 type State = Literal["traffic", "groups", "plan", "move", "result"]
 type Step = Literal["observing", "searching", "waiting", "moving", "measuring", "over"]
@@ -484,8 +485,8 @@ class AccountPartners(Body):
     name: Annotated[str | None, about("What a replayed file calls it.")]
     cluster: int
     partner_count: int
-    transactions: Annotated[int, about("Its transactions of the last ten minutes.")]
-    nets: Annotated[list[Net], about("The heaviest of its nets.")]
+    transactions: Annotated[int, about("Those that the partners are counted in.")]
+    nets: Annotated[list[Net], about(f"Its heaviest nets, {NETS_MAX} at most.")]
     partners: Annotated[list[Document], about("Each has account, name, cluster, transactions.")]
 
 

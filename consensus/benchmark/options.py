@@ -6,6 +6,7 @@ from typing import Any, Final
 import msgspec
 
 from consensus.benchmark import ycsb
+from consensus.benchmark.engines import COMMAND
 from consensus.benchmark.generator import LoadError, Mix
 from consensus.benchmark.parameters import (
     BANK,
@@ -157,8 +158,9 @@ def build_options(given: Mapping[str, Any]) -> BenchOptions:
         values["bulk"] = min(EPOCH_BULK, BULK_IN_FLIGHT_MAX // max(given.get("clients") or 1, 1))
     if values.get("bulk") and given.get("clients") is None:
         values["clients"] = max(BULK_CLIENTS, values.get("generators", 1), values.get("connections", 0))
-    if values.get("bulk") or values["replay"] or "population" not in values:
-        values["bill_pct"] = 0.0  # only communities share bills, and a bulk cannot hold one
+    takes_only_pairs = values.get("bulk") or (given.get("engine") or "").startswith(COMMAND)
+    if takes_only_pairs or values["replay"] or "population" not in values:
+        values["bill_pct"] = 0.0
     if given.get("sweep") and given.get("rate") is None:
         # A sweep first measures the maximum throughput, with no rate limit, and derives its rates from that.
         values["rate"] = 0.0

@@ -42,7 +42,14 @@ def test_expected_share_of_transfers_stays_inside_a_community(kind: str, expecte
 
 
 @pytest.mark.parametrize(
-    ("given", "share"), [({}, 0.1), ({"bills": 50}, 0.5), ({"bills": 0}, 0), ({"bulk": 100}, 0)]
+    ("given", "share"),
+    [
+        ({}, 0.1),
+        ({"bills": 50}, 0.5),
+        ({"bills": 0}, 0),
+        ({"bulk": 100}, 0),
+        ({"engine": "command:./bank"}, 0),
+    ],
 )
 def test_the_preset_has_the_chosen_share_of_bills_and_each_keeps_the_money(given, share) -> None:
     options = build_options({"preset": "communities", **given})

@@ -50,8 +50,8 @@ def _by_load(options: Mapping[str, Any], load: BenchOptions) -> Iterator[tuple[t
         yield (*drawn, *timing), "with --replay: the file decides the transfers"
     elif load.population == COMMUNITIES:
         yield ("cross_shard", "distribution", "skewness"), "among communities, which decide who pays whom"
-    if load.population != COMMUNITIES or load.bulk or load.replay:
-        yield ("bills",), "without the preset communities, or with --bulk or --replay"
+    if options["bills"] and not load.bill_pct:
+        yield ("bills",), "without the preset communities, or with --bulk, --replay or --engine command:…"
     if load.mix != CONFIGURABLE_WORKLOAD:
         yield ("read_modify_write",), f"without --mix {CONFIGURABLE_WORKLOAD}"
     if load.consistency != "bounded":

@@ -7,7 +7,6 @@ import { dotsOf, netsIn, weighed } from "./nets.js";
 import { hueOf } from "./paint.js";
 
 const PARTNERS_LISTED = 8;
-const LINES_MAX = 60;
 
 const transfers = (number) => `${count(number)} transfer${number === 1 ? "" : "s"}`;
 
@@ -118,8 +117,7 @@ export class AccountCard extends EventTarget {
     const drawn = isOwnDot ? weighed(picture.ties.filter((ends) => ends.includes(dot))) : [];
     const partners = this.#partnersOf(dotsOf(drawn).filter((other) => other !== dot));
     this.partners = partners.filter((partner) => owners[partner.dot]).map((partner) => partner.dot);
-    const nets = told?.nets ? netsIn(picture, told.nets) : this.partners.slice(0, LINES_MAX).map((other) => ({ ends: [dot, other] }));
-    const focus = { dot, account, partners: this.partners, nets: told?.partners.length ? nets : drawn };
+    const focus = { dot, account, partners: this.partners, nets: told?.nets.length ? netsIn(picture, told.nets) : drawn };
     if (this.shown?.picture !== picture) this.picture.setFocus(focus, this.zooms);
     this.shown = { picture, owners };
     text(this.parts.title, this.told?.name ?? picture.names?.[this.account] ?? `Account ${this.account}`);
@@ -146,8 +144,7 @@ export class AccountCard extends EventTarget {
     const away = `${count(elsewhere.length)} of ${count(partners.length)} partners elsewhere`;
     if (!this.told?.partners.length) return `In the transfers drawn, ${away}`;
     if (this.told.partner_count > partners.length) return `${count(this.told.partner_count)} partners`;
-    // A replayed file has only transfers between two accounts, and no `nets`.
-    return `${transfers(this.told.transactions ?? partners.reduce((sum, { transactions }) => sum + transactions, 0))}; ${away}`;
+    return `${transfers(this.told.transactions)}; ${away}`;
   }
 
   /** Left and right go by number, and with Shift span a range. Up and down go to a partner. */
