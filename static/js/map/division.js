@@ -17,11 +17,11 @@
  */
 
 import { besideLens, hasLens, layoutOf, polar, scatter } from "./territories.js";
+import { TIES_MAX } from "./ties.js";
 
 /** The frames of one kind share this time. Together they take ten seconds. */
 const LASTS_MS = { contract: 2_000, place: 2_000, unfold: 1_600, refine: 1_600, settle: 800, choice: 2_000 };
 const TRIP_MS = 1_100;
-const TIES_MAX = 420;
 /** More rings than these would hide the map. */
 const RINGED_MAX = 300;
 const RINGED_PX = 3.5;
@@ -45,22 +45,23 @@ function levelsOf(picture) {
   });
 }
 
+/** A step that changes nothing is shown only once, to say that FM has found no move among single accounts. */
+function isNews({ kind, level, moved }, before) {
+  const isFirstOfSingles = kind === "refine" && level === 0 && before.kind !== "refine";
+  return moved > 0 || kind === "place" || level < before.level || isFirstOfSingles;
+}
+
 function* replayed(picture) {
   const { steps, cut_pct, candidates } = picture.division;
   const levels = levelsOf(picture);
   let frame = { ...levels[0], owners: picture.owners, cut_pct };
   const next = (changes) => (frame = { ...frame, moved: 0, ringed: [], ...changes });
-  for (const { kind, level, moves, moved, cut_pct: cut } of steps) {
-    if (kind === "contract") {
-      yield next({ kind, ...levels[level] });
-      continue;
-    }
-    const isSingle = level === 0 && kind !== "place";
-    const ringed = isSingle && moves.length <= RINGED_MAX ? moves.map(([dot]) => dot) : [];
+  for (const level of levels.slice(1)) yield next({ kind: "contract", ...level });
+  for (const step of steps.slice(levels.length - 1)) {
+    const { kind, level, moves, moved, cut_pct: cut } = step;
+    const ringed = level === 0 && kind !== "place" && moves.length <= RINGED_MAX ? moves.map(([dot]) => dot) : [];
     if (level === 0 && frame.level > 0) yield next({ kind: "unfold", ...levels[0], ringed });
-    // A step that has changed nothing is shown only to say that FM has found no move.
-    const isNews = level < frame.level || kind === "place" || (kind === "refine" && frame.kind !== "refine" && isSingle);
-    if (!moved && !isNews) continue;
+    if (!isNews(step, frame)) continue;
     const owners = [...frame.owners];
     for (const [dot, cluster] of moves) owners[dot] = cluster;
     yield next({ kind: kind === "refine" && level > 0 ? "unfold" : kind, ...levels[level], owners, moved, ringed, cut_pct: cut });

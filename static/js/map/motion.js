@@ -21,10 +21,11 @@ import { easeCubicInOut, easeCubicOut, easeSinInOut } from "../../vendor/d3-ease
 import { make } from "../base/dom.js";
 import { drawFlows, drawHubNames, drawLens } from "./annotations.js";
 import { layoutOfFrame } from "./division.js";
-import { dotNear, hubsOf, isCut } from "./dots.js";
-import { dotsOf, drawHull, FEW_NETS, netsIn, NUMBERED_PX, weighed, widest } from "./nets.js";
+import { dotNear, hubsOf } from "./dots.js";
+import { dotsOf, netsIn, NUMBERED_PX } from "./nets.js";
 import { layoutOf } from "./territories.js";
 import { along, Paint } from "./paint.js";
+import { TieDrawing, TIES_MAX } from "./ties.js";
 
 const REGROUP_MS = 1_200;
 const FLIGHT_MS = 1_100;
@@ -37,7 +38,6 @@ const CARD_UNITS = 18;
 const GROW_MS = 800;
 /** Dots that have come to the layout "traffic" or "homes" get proper seats once nothing has moved for this long. */
 const SETTLE_MS = 2_500;
-const TIES_MAX = 420;
 const AMBIENT_TIES_MAX = 24;
 const TRAILS_MAX = 160;
 /** So many accounts of a few transfers keep their numbers even where there is little room. */
@@ -137,7 +137,7 @@ export class MapPicture extends EventTarget {
     let [nearest, least] = [-1, 1.5 * this.box.unit];
     this.marks.forEach((mark, dot) => {
       const at = this.onScreen(mark);
-      const distance = Math.hypot(at.x - x, at.y - y) - this.#radius(dot, at.r) + (1 - mark.alpha) * this.box.unit;
+      const distance = Math.hypot(at.x - x, at.y - y) - this.radiusOf(dot, at.r) + (1 - mark.alpha) * this.box.unit;
       if (mark.r > 0 && distance < least) [nearest, least] = [dot, distance];
     });
     return nearest;
@@ -360,104 +360,24 @@ export class MapPicture extends EventTarget {
     return !this.scene.arrange && !this.scene.frame?.level && (this.focus || this.box.width * this.box.height > NUMBERED_AREA);
   }
 
-  #radius(dot, radius) {
+  radiusOf(dot, radius) {
     const isInSmallFocus = this.focus?.tied.length <= NUMBERED_MAX && !this.focus.zooms && this.focus.tied.includes(dot);
     if ((this.numbered.has(dot) || isInSmallFocus || dot === this.focus?.dot) && this.#hasNumbers) return Math.max(radius, NUMBERED_PX + 1.5);
     const size = this.hubSizes.get(dot);
     return size ? Math.max(radius, Math.min(1.6 * this.box.unit, this.box.width / 26) * (0.3 + 0.7 * size)) : radius;
   }
 
-  #emphasisOf(payer, payee, crosses) {
-    if (this.scene.arrange) return crosses ? 0.7 : 0.2;
-    const ofHubs = this.hubSizes.has(payer) || this.hubSizes.has(payee) ? 1.9 : 0.6;
-    return (crosses ? 1 : 0.7) * (this.hubSizes.size === 0 ? 1 : ofHubs);
-  }
-
-  /** Red is for a transfer between clusters, and for nothing else. */
-  #drawTie(ends, { alpha, width, end = 1, colour }) {
-    const { paint } = this;
-    if (ends.length > 2) {
-      this.#drawHull(ends, { alpha: alpha * end, width });
-      return;
-    }
-    const [payer, payee] = ends;
-    const [a, b] = [this.marks[payer], this.marks[payee]];
-    const crosses = a.owner !== b.owner;
-    const stroke = colour ?? (crosses ? paint.colours.crosses : paint.hue(a.owner));
-    const from = this.onScreen(a);
-    const via = this.onScreen(this.layout.bend(a.owner, b.owner, a, b));
-    const to = this.onScreen(b);
-    const emphasis = this.#emphasisOf(payer, payee, crosses);
-    paint.way(from, via, to, { stroke, alpha: Math.min(1, emphasis * alpha), width, end });
-    if (end < 1) paint.circle(paint.air, { x: along(from.x, via.x, to.x, end), y: along(from.y, via.y, to.y, end), r: 1.4 + width }, { fill: stroke });
-  }
-
-  /** Its accounts are drawn large, since the hull also covers strangers. */
-  #drawHull(ends, { alpha, width, standsOut }) {
-    const { paint, marks } = this;
-    const pins = ends.map((dot) => this.onScreen(marks[dot])).map((at, index) => ({ ...at, r: Math.max(5.5, this.#radius(ends[index], at.r)) }));
-    const rim = 5 + Math.max(...pins.map(({ r }) => r));
-    drawHull(paint, pins, { crosses: isCut(ends, this.scene.owners), rim, alpha, width, standsOut });
-    pins.forEach((pin, index) => paint.circle(paint.air, pin, { fill: paint.hue(marks[ends[index]].owner), stroke: paint.colours.surface, width: 1.5, alpha }));
-    return pins;
-  }
-
-  /** Many hulls would hide each other, so one cut and one whole net stand for them. Only the traffic has labels. */
-  #drawExamples(hulls, alpha) {
-    const { paint, scene, box } = this;
-    const isLabelled = scene.state === "traffic";
-    for (const [crosses, alike] of Map.groupBy(hulls, ({ ends }) => isCut(ends, scene.owners))) {
-      const pins = this.#drawHull(widest(alike, (dot) => this.marks[dot].seat).ends, { alpha, width: 2.5, standsOut: isLabelled });
-      const label = `a ${crosses ? "cut" : "whole"} net of ${pins.length} accounts`;
-      const lowest = pins.reduce((a, b) => (b.y > a.y ? b : a));
-      if (isLabelled && alpha === 1) paint.label(label, paint.labelBox(label, { ...lowest, r: lowest.r + 6 }, box.unit));
-    }
-  }
-
   #hueOf(mark) {
     return this.scene.isUndivided && mark.seat.r > 0 ? 0 : mark.owner;
-  }
-
-  /** Each is drawn once. A few have their weights written on them. */
-  #drawNets(nets, style) {
-    const { paint, box } = this;
-    const paleness = Math.min(1, Math.sqrt(2 / nets.filter(({ ends }) => ends.length > 2).length));
-    for (const { ends } of nets) this.#drawTie(ends, ends.length > 2 ? { ...style, alpha: paleness * style.alpha } : style);
-    for (const { ends, weight } of nets.length <= FEW_NETS ? nets.filter((net) => net.weight > 1) : []) {
-      const [a, b] = ends.map((dot) => this.marks[dot]);
-      const via = this.layout.bend(a.owner, b.owner, a, b);
-      const middle = (axis) => (ends.length > 2 ? ends.reduce((sum, dot) => sum + this.marks[dot][axis], 0) / ends.length : along(a[axis], via[axis], b[axis], 0.5));
-      const { x, y } = this.onScreen({ x: middle("x"), y: middle("y") });
-      paint.label(`${weight}×`, paint.labelBox(`${weight}×`, { x, y: y - box.unit, r: 0 }, box.unit));
-    }
   }
 
   /** Returns whether a tie is still growing. */
   #drawAir(now, changed) {
     const { paint, marks, focus, ties, box } = this;
     const air = paint.clear(paint.air);
-    const strength = clamp(Math.sqrt(40 / (ties.length + 1)));
     // While the dots regroup, their ties would only blur the picture.
     const visible = this.change && !this.change.keepsTies ? clamp(4 * changed - 3) : 1;
-    const style = { alpha: visible * strength * (box.width < 600 ? 0.7 : 1), width: ties.length < 40 ? 2.2 : 1 / paint.ratio };
-    if (style.width < 1) style.alpha = Math.min(1, 1.5 * style.alpha);
-    if (focus) this.#drawNets(focus.nets, { alpha: 1, width: 2 });
-    else if (this.scene.picture.verdict === "few") this.#drawNets(weighed(ties.map(({ ends }) => ends)), style);
-    else if (visible > 0 && !this.scene.flows) {
-      const crosses = ({ ends }) => isCut(ends, this.scene.owners);
-      // A red line is equally strong however many there are, so that more across never looks like less.
-      const red = this.scene.state === "traffic" && box.width >= 600 ? { ...style, alpha: Math.max(style.alpha, Math.min(1, 0.55 * paint.ratio) * visible) } : style;
-      const grown = ({ born }) => easeCubicOut(clamp((now - born) / GROW_MS));
-      for (const tie of this.ambientTies) if (tie.born <= now) this.#drawTie(tie.ends, { colour: paint.colours.muted, alpha: 0.35 * visible, width: 1, end: grown(tie) });
-      // While accounts move, half of the ties leave them room and time.
-      const drawn = this.scene.state === "move" ? ties.slice(-TIES_MAX / 2) : ties;
-      const { lines = [], hulls = [] } = Object.groupBy(drawn.filter(({ born }) => born <= now), ({ ends }) => (ends.length > 2 ? "hulls" : "lines"));
-      const colour = this.scene.isUndivided ? paint.colours.muted : undefined;
-      for (const tie of lines) this.#drawTie(tie.ends, { ...(crosses(tie) ? red : style), end: grown(tie), colour });
-      const isCrowded = this.layout.lens || this.scene.frame || this.scene.state === "move";
-      if (!isCrowded) this.#drawExamples(hulls, visible);
-      this.#drawNets(weighed(this.scene.newerTies ?? []), { alpha: visible, width: 3.5 });
-    }
+    new TieDrawing(this).draw(visible, ({ born }) => easeCubicOut(clamp((now - born) / GROW_MS)));
     const flying = this.airborne.filter(({ trip }) => trip?.flies && trip.t > 0);
     for (let index = 0; index < flying.length; index += Math.ceil(flying.length / TRAILS_MAX)) {
       const { trip, seat, owner } = flying[index];
@@ -488,7 +408,7 @@ export class MapPicture extends EventTarget {
     const { box, marks, scene: { picture } } = this;
     return [...this.hubSizes].flatMap(([dot, size]) => {
       const [name, at] = [picture.names?.[picture.dots[dot]], this.onScreen(marks[dot])];
-      return name && (size || at.r >= 0.25 * box.unit) && at.x >= 0 && at.x <= box.width ? [{ ...at, r: this.#radius(dot, at.r), name }] : [];
+      return name && (size || at.r >= 0.25 * box.unit) && at.x >= 0 && at.x <= box.width ? [{ ...at, r: this.radiusOf(dot, at.r), name }] : [];
     });
   }
 
@@ -502,7 +422,7 @@ export class MapPicture extends EventTarget {
     this.marks.forEach((mark, dot) => {
       if ((mark.r === 0 && dot !== focus?.dot) || (mark.r < least && (areAllAlike || (!this.hubSizes.has(dot) && !this.numbered.has(dot) && !isLit(dot))))) return;
       const at = this.onScreen(mark);
-      at.r = Math.max(this.#radius(dot, at.r), isLit(dot) ? 4.5 : 0);
+      at.r = Math.max(this.radiusOf(dot, at.r), isLit(dot) ? 4.5 : 0);
       if (at.x < -at.r || at.y < -at.r || at.x > box.width + at.r || at.y > box.height + at.r) return;
       if (!focus || isLit(dot)) paint.circle(paint.air, at, { fill: paint.hue(this.#hueOf(mark)), stroke: paint.colours.surface, width: 1.5, alpha: focus ? 1 : mark.alpha });
       if (dot === focus?.dot) paint.circle(paint.air, { ...at, r: at.r + 3 }, { stroke: paint.colours.text, width: 2.5 });

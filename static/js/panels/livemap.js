@@ -207,7 +207,7 @@ export class LiveMap extends EventTarget {
     this.shown.incarnation = store.head.inc;
     const { run = null, batches = [], readUs } = this.key ? await this.#readRun(now) : {};
     const content = { ...this.content, run, batches, readUs, now: isOver(run) ? null : now };
-    const isInUse = Boolean(map.view.card.account || map.view.card.net) || store.held;
+    const isInUse = !map.view.card.element.hidden || store.held;
     content.picture = await this.#pictures.pictureFor(content, { head: store.head, state: map.state, isInUse });
     if (run?.started && (this.isPlanPage || isOver(run)))
       content.timeline = await read(`redistributions/${this.key}/timeline/`);
