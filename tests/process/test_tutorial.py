@@ -38,7 +38,7 @@ def test_the_commands_do_what_the_tutorial_says(tmp_path):
     text = text.replace("--redistribute", "--redistribute --transactions 10000").replace(
         "8100", str(ports.free_ports(1)[0])
     )
-    _, _, start, transfer, read, heal, measure = re.findall(r"(?s)```sh\n(.*?)```", text)
+    _, _, start, transfer, read, heal, bill, measure = re.findall(r"(?s)```sh\n(.*?)```", text)
     activate, export, transfer = transfer.split("\n", 2)
     shell = ["bash", "-eo", "pipefail", "-c"]
     terminal = {"cwd": tmp_path, "env": clean_environment() | {"BROWSER": "true"}, "text": True}
@@ -62,6 +62,7 @@ def test_the_commands_do_what_the_tutorial_says(tmp_path):
             assert '"balance": 998' in typed(read)
             typed(heal)
             until_blocking(lambda: all(node["state"] == "up" for node in cluster()["nodes"]), "healed", 60)
+            assert '"outcome": "committed"' in typed(bill)
             output = typed(measure)
             assert "times as fast as before" in output, output
             assert output.endswith("conserved: yes, replicas agree: yes\n"), output

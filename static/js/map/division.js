@@ -64,7 +64,14 @@ function* replayed(picture) {
     if (!isNews(step, frame)) continue;
     const owners = [...frame.owners];
     for (const [dot, cluster] of moves) owners[dot] = cluster;
-    yield next({ kind: kind === "refine" && level > 0 ? "unfold" : kind, ...levels[level], owners, moved, ringed, cut_pct: cut });
+    yield next({
+      kind: kind === "refine" && level > 0 ? "unfold" : kind,
+      ...levels[level],
+      owners,
+      moved,
+      ringed,
+      cut_pct: cut,
+    });
   }
   if (candidates.length > 1) yield next({ kind: "choice" });
 }
@@ -72,7 +79,10 @@ function* replayed(picture) {
 /** @returns {Frame[]} the same objects for the same picture; none if it has no steps */
 export function framesOf(picture) {
   if (!picture.division) return [];
-  const timed = (frame, _, all) => ({ ...frame, lasts: LASTS_MS[frame.kind] / all.filter(({ kind }) => kind === frame.kind).length });
+  const timed = (frame, _, all) => ({
+    ...frame,
+    lasts: LASTS_MS[frame.kind] / all.filter(({ kind }) => kind === frame.kind).length,
+  });
   return (memoOf(picture).frames ??= [...replayed(picture)].map(timed));
 }
 
@@ -83,19 +93,27 @@ function deal(dots, places, seats, axis = "x") {
     return;
   }
   const [sorted, half] = [places.toSorted((a, b) => a[axis] - b[axis]), dots.length >> 1];
-  for (const part of [[0, half], [half]]) deal(dots.slice(...part), sorted.slice(...part), seats, axis === "x" ? "y" : "x");
+  for (const part of [[0, half], [half]])
+    deal(dots.slice(...part), sorted.slice(...part), seats, axis === "x" ? "y" : "x");
 }
 
 /** A disc for each vertex of the coarsest level, in which the accounts of each finer vertex stand together. */
 function groundOf(picture, box, isDivided) {
-  const ontos = contractionsOf(picture).map(({ onto }) => onto).reverse();
+  const ontos = contractionsOf(picture)
+    .map(({ onto }) => onto)
+    .reverse();
   const coarse = { ...picture, groups: ontos[0] ?? picture.groups };
   const { lens, rest = box } = hasLens(picture) ? besideLens(box) : {};
   const owners = isDivided ? picture.targets : picture.owners;
   const layout = isDivided ? layoutOf("homes", coarse, rest, owners) : layoutOf("groups", coarse, box);
   const seats = owners.map((owner, dot) => layout.seat(dot, owner));
   const byDescent = (a, b) => ontos.reduce((order, onto) => order || onto[a] - onto[b], 0);
-  for (const { dots } of ontos.length > 1 ? layout.discs : []) deal(dots.toSorted(byDescent), dots.map((dot) => seats[dot]), seats);
+  for (const { dots } of ontos.length > 1 ? layout.discs : [])
+    deal(
+      dots.toSorted(byDescent),
+      dots.map((dot) => seats[dot]),
+      seats,
+    );
   const discs = new Map(layout.discs.map((disc) => [`${coarse.groups[disc.dots[0]]} ${disc.cluster}`, disc]));
   /** A dot that will move on waits at the edge of the disc with which it was placed. */
   const seat = (dot, owner) => {

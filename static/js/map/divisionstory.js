@@ -15,7 +15,8 @@ const CAPTIONS = {
       method === WHOLE_GROUPS ? "each group into one vertex" : "accounts that share nets into ever fewer vertices"
     }.`,
   place(_, { method }) {
-    if (method === WHOLE_GROUPS) return "Each group gets a cluster: where most of its accounts are, if there is room. No net inside a group is cut.";
+    if (method === WHOLE_GROUPS)
+      return "Each group gets a cluster: where most of its accounts are, if there is room. No net inside a group is cut.";
     if (method === "v-cycle") return "The vertices start in the clusters that an earlier multilevel search gave them.";
     return "This small hypergraph is divided among the clusters, so that few nets are cut.";
   },
@@ -49,7 +50,10 @@ export function frameFigures(frame, { cut_pct: before, transactions, candidates 
   const cuts = frame.kind === "contract" ? [before] : [before, frame.cut_pct];
   return {
     share: { values: cuts.map(precisely), label: `the cut, of ${count(transactions)} transfers` },
-    rate: { values: [count(frame.vertices)], label: frame.level ? `vertices, joined by ${count(frame.nets)} transfers` : "accounts" },
+    rate: {
+      values: [count(frame.vertices)],
+      label: frame.level ? `vertices, joined by ${count(frame.nets)} transfers` : "accounts",
+    },
     meters,
   };
 }

@@ -98,7 +98,11 @@ export function drawRing(paint, circle, nets, { picture, owners }) {
   const hulls = nets.filter(({ ends }) => ends.length > 2);
   const first = widest(hulls, (dot) => places.get(dot));
   const hull = ({ ends }, style) =>
-    drawHull(paint, ends.map((dot) => places.get(dot)), { crosses: isCut(ends, owners), ...style });
+    drawHull(
+      paint,
+      ends.map((dot) => places.get(dot)),
+      { crosses: isCut(ends, owners), ...style },
+    );
   for (const net of hulls) if (net !== first) hull(net, { rim: 0.6 * r, alpha: strength, width: 1 });
   for (const { ends, weight } of nets.filter((net) => net.ends.length === 2)) {
     const [a, b] = ends.map((dot) => places.get(dot));

@@ -21,25 +21,38 @@ export class TieDrawing {
     const { focus, ties } = this.view;
     const { paint, scene, box } = this;
     const strength = Math.min(1, Math.sqrt(40 / (ties.length + 1)));
-    const style = { alpha: visible * strength * (box.width < 600 ? 0.7 : 1), width: ties.length < 40 ? 2.2 : 1 / paint.ratio };
+    const style = {
+      alpha: visible * strength * (box.width < 600 ? 0.7 : 1),
+      width: ties.length < 40 ? 2.2 : 1 / paint.ratio,
+    };
     if (style.width < 1) style.alpha = Math.min(1, 1.5 * style.alpha);
     if (focus) this.#drawNets(focus.nets, { alpha: 1, width: 2 });
     else if (scene.picture.verdict === "few") this.#drawNets(weighed(ties.map(({ ends }) => ends)), style);
     else if (visible > 0 && !scene.flows) this.#drawSample(style, visible, grown);
     for (const tie of focus || scene.flows ? [] : this.view.ambientTies) {
-      if (grown(tie)) this.#drawTie(tie.ends, { colour: paint.colours.muted, alpha: 0.35 * visible, width: 1, end: grown(tie) });
+      if (grown(tie))
+        this.#drawTie(tie.ends, { colour: paint.colours.muted, alpha: 0.35 * visible, width: 1, end: grown(tie) });
     }
   }
 
   #drawSample(style, visible, grown) {
-    const { paint, scene, box, view: { ties } } = this;
+    const {
+      paint,
+      scene,
+      box,
+      view: { ties },
+    } = this;
     // A red line is equally strong however many there are, so that more across never looks like less.
-    const red = scene.state === "traffic" && box.width >= 600 ? { ...style, alpha: Math.max(style.alpha, Math.min(1, 0.55 * paint.ratio) * visible) } : style;
+    const red =
+      scene.state === "traffic" && box.width >= 600
+        ? { ...style, alpha: Math.max(style.alpha, Math.min(1, 0.55 * paint.ratio) * visible) }
+        : style;
     // While accounts move, half of the ties leave them room and time.
     const drawn = (scene.state === "move" ? ties.slice(-TIES_MAX / 2) : ties).filter(grown);
     const { lines = [], hulls = [] } = Object.groupBy(drawn, ({ ends }) => (ends.length > 2 ? "hulls" : "lines"));
     const colour = scene.isUndivided ? paint.colours.muted : undefined;
-    for (const tie of lines) this.#drawTie(tie.ends, { ...(isCut(tie.ends, scene.owners) ? red : style), end: grown(tie), colour });
+    for (const tie of lines)
+      this.#drawTie(tie.ends, { ...(isCut(tie.ends, scene.owners) ? red : style), end: grown(tie), colour });
     const isCrowded = this.layout.lens || scene.frame || scene.state === "move";
     if (!isCrowded) this.#drawExamples(hulls, visible);
     this.#drawNets(weighed(scene.newerTies ?? []), { alpha: visible, width: 3.5 });
@@ -67,16 +80,30 @@ export class TieDrawing {
     const to = this.view.onScreen(b);
     const emphasis = this.#emphasisOf(payer, payee, crosses);
     paint.way(from, via, to, { stroke, alpha: Math.min(1, emphasis * alpha), width, end });
-    if (end < 1) paint.circle(paint.air, { x: along(from.x, via.x, to.x, end), y: along(from.y, via.y, to.y, end), r: 1.4 + width }, { fill: stroke });
+    if (end < 1)
+      paint.circle(
+        paint.air,
+        { x: along(from.x, via.x, to.x, end), y: along(from.y, via.y, to.y, end), r: 1.4 + width },
+        { fill: stroke },
+      );
   }
 
   /** Its accounts are drawn large, since the hull also covers strangers. */
   #drawHull(ends, { alpha, width, standsOut }) {
     const { paint, marks } = this;
-    const pins = ends.map((dot) => this.view.onScreen(marks[dot])).map((at, index) => ({ ...at, r: Math.max(5.5, this.view.radiusOf(ends[index], at.r)) }));
+    const pins = ends
+      .map((dot) => this.view.onScreen(marks[dot]))
+      .map((at, index) => ({ ...at, r: Math.max(5.5, this.view.radiusOf(ends[index], at.r)) }));
     const rim = 5 + Math.max(...pins.map(({ r }) => r));
     drawHull(paint, pins, { crosses: isCut(ends, this.scene.owners), rim, alpha, width, standsOut });
-    pins.forEach((pin, index) => paint.circle(paint.air, pin, { fill: paint.hue(marks[ends[index]].owner), stroke: paint.colours.surface, width: 1.5, alpha }));
+    pins.forEach((pin, index) =>
+      paint.circle(paint.air, pin, {
+        fill: paint.hue(marks[ends[index]].owner),
+        stroke: paint.colours.surface,
+        width: 1.5,
+        alpha,
+      }),
+    );
     return pins;
   }
 
@@ -85,10 +112,15 @@ export class TieDrawing {
     const { paint, scene, box } = this;
     const isLabelled = scene.state === "traffic";
     for (const [crosses, alike] of Map.groupBy(hulls, ({ ends }) => isCut(ends, scene.owners))) {
-      const pins = this.#drawHull(widest(alike, (dot) => this.marks[dot].seat).ends, { alpha, width: 2.5, standsOut: isLabelled });
+      const pins = this.#drawHull(widest(alike, (dot) => this.marks[dot].seat).ends, {
+        alpha,
+        width: 2.5,
+        standsOut: isLabelled,
+      });
       const label = `a ${crosses ? "cut" : "whole"} net of ${pins.length} accounts`;
       const lowest = pins.reduce((a, b) => (b.y > a.y ? b : a));
-      if (isLabelled && alpha === 1) paint.label(label, paint.labelBox(label, { ...lowest, r: lowest.r + 6 }, box.unit));
+      if (isLabelled && alpha === 1)
+        paint.label(label, paint.labelBox(label, { ...lowest, r: lowest.r + 6 }, box.unit));
     }
   }
 
@@ -96,11 +128,15 @@ export class TieDrawing {
   #drawNets(nets, style) {
     const { paint, box } = this;
     const paleness = Math.min(1, Math.sqrt(2 / nets.filter(({ ends }) => ends.length > 2).length));
-    for (const { ends } of nets) this.#drawTie(ends, ends.length > 2 ? { ...style, alpha: paleness * style.alpha } : style);
+    for (const { ends } of nets)
+      this.#drawTie(ends, ends.length > 2 ? { ...style, alpha: paleness * style.alpha } : style);
     for (const { ends, weight } of nets.length <= FEW_NETS ? nets.filter((net) => net.weight > 1) : []) {
       const [a, b] = ends.map((dot) => this.marks[dot]);
       const via = this.layout.bend(a.owner, b.owner, a, b);
-      const middle = (axis) => (ends.length > 2 ? ends.reduce((sum, dot) => sum + this.marks[dot][axis], 0) / ends.length : along(a[axis], via[axis], b[axis], 0.5));
+      const middle = (axis) =>
+        ends.length > 2
+          ? ends.reduce((sum, dot) => sum + this.marks[dot][axis], 0) / ends.length
+          : along(a[axis], via[axis], b[axis], 0.5);
       const { x, y } = this.view.onScreen({ x: middle("x"), y: middle("y") });
       paint.label(`${weight}×`, paint.labelBox(`${weight}×`, { x, y: y - box.unit, r: 0 }, box.unit));
     }

@@ -212,7 +212,10 @@ class ByHand {
     show(this.parts.unweighted, Boolean(link.unweighted));
     const without = listOf(link.without).map(Number);
     show(this.parts.without, without.length > 0);
-    text(this.parts.absent, `account${without.length === 1 ? "" : "s"} ${without.length > 4 ? `${without.slice(0, 3).join(", ")} and others` : without.join(", ")}`);
+    text(
+      this.parts.absent,
+      `account${without.length === 1 ? "" : "s"} ${without.length > 4 ? `${without.slice(0, 3).join(", ")} and others` : without.join(", ")}`,
+    );
     this.banner.sandbox = practice;
     this.banner.begin(exercise);
     const { title = "The partitioner by hand" } = story ?? exercise ?? {};
