@@ -96,7 +96,7 @@ def csrf_failure(request: HttpRequest, reason: str = "") -> HttpResponse:
     if getattr(request, "actor", "") and is_transfer(request):
         if request.headers.get("HX-Request"):
             return HttpResponse(status=403, headers={"HX-Redirect": resume_url(request)})
-        return render(request, "unsent.html", {"form": form_with_values(request.POST)}, status=403)
+        return render(request, "unsent.html", {"form": form_with_values(request, request.POST)}, status=403)
     detail = (
         "The form is older than your session, as after signing in again in another tab. Nothing was done;"
         f" go back to the form and send it again ({reason.rstrip('.')})."

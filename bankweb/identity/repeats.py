@@ -73,7 +73,8 @@ class Repeats:
         cookie = request.COOKIES.get(settings.ANSWER_COOKIE_NAME, "")
         is_form = request.method == "POST" and bool(cookie)
         response = await (self._once(request, cookie) if is_form else self.get_response(request))
-        opens_page = "text/html" in request.headers.get("Accept", "")
+        # htmx asks for HTML too, also when a page in another tab polls.
+        opens_page = "text/html" in request.headers.get("Accept", "") and "HX-Request" not in request.headers
         # While it follows a redirect to a page, the browser still shows the form.
         is_heard = not _is_redirect(response) if opens_page else is_form
         if is_heard:

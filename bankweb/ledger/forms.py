@@ -6,15 +6,20 @@ from typing import Any
 from urllib.parse import unquote, urlencode
 
 from django import forms
+from django.contrib import messages
 from django.http import HttpRequest, QueryDict
 from django.urls import reverse
 
-from bankweb.identity.request_keys import KEY_BYTES_MAX
+from bankweb.identity.request_keys import KEY_BYTES_MAX, owner_of
 from bankweb.ledger.gateway import Legs
 from bankweb.orchestration.bank import topology
 from bankweb.rest.file_input import LimitedFileInput
 from consensus.protocol.births import OPENING_MAX
 from consensus.protocol.types import AMOUNT_MAX
+
+OF_ANOTHER_USER = (
+    "Another user had entered that transfer, and may have paid it. Look under Transactions first."
+)
 
 
 def _key_field(*, required: bool) -> forms.RegexField:
@@ -32,6 +37,8 @@ class TransferForm(forms.Form):
     receiver = forms.IntegerField(label="To account", min_value=1)
     amount = forms.IntegerField(min_value=1, max_value=AMOUNT_MAX)
     key = _key_field(required=False)
+    owner = forms.CharField(required=False, widget=forms.HiddenInput)
+    """The user for whom the form was made. Under any other, its key would be new, and pay again."""
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
@@ -67,7 +74,7 @@ class TransferForm(forms.Form):
 
 
 class OpeningForm(forms.Form):
-    count = forms.IntegerField(label="New accounts", min_value=1, max_value=OPENING_MAX, initial=1)
+    count = forms.IntegerField(label="How many", min_value=1, max_value=OPENING_MAX, initial=1)
     key = _key_field(required=True)
 
 
@@ -129,10 +136,20 @@ def resume_url(request: HttpRequest) -> str:
     return f"{reverse('transactions')}?{urlencode({name: value for name, value in values.items() if value})}"
 
 
-def form_with_values(submitted_values: QueryDict) -> TransferForm:
-    """An unbound transfer form that is prefilled with the submitted values. Invalid values are left out."""
-    if submitted_values.keys().isdisjoint(TransferForm.base_fields):
-        return TransferForm()
-    bound_form = TransferForm(submitted_values)
-    bound_form.is_valid()
-    return TransferForm(initial={name: value for name, value in bound_form.cleaned_data.items() if value})
+def is_of_another_user(request: HttpRequest, values: QueryDict) -> bool:
+    return values.get("owner", "") not in ("", owner_of(request))
+
+
+def form_with_values(request: HttpRequest, values: QueryDict) -> TransferForm:
+    """An unbound transfer form with ``values``, unless they are invalid or another user's."""
+    if is_of_another_user(request, values):
+        messages.warning(request, OF_ANOTHER_USER, "lasting")
+        form = TransferForm(initial={})
+    elif values.keys().isdisjoint(TransferForm.base_fields):
+        form = TransferForm()
+    else:
+        bound_form = TransferForm(values)
+        bound_form.is_valid()
+        form = TransferForm(initial={name: value for name, value in bound_form.cleaned_data.items() if value})
+    form.initial["owner"] = owner_of(request)
+    return form

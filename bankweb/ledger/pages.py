@@ -18,7 +18,14 @@ from django.views.decorators.http import require_http_methods, require_POST, req
 from bankweb.identity.action_log import actor_of
 from bankweb.ledger.background.ambient import ambient
 from bankweb.ledger.files import bulks, undone_bulks
-from bankweb.ledger.forms import BulkForm, FilterForm, TransferForm, form_with_values, resume_url
+from bankweb.ledger.forms import (
+    BulkForm,
+    FilterForm,
+    TransferForm,
+    form_with_values,
+    is_of_another_user,
+    resume_url,
+)
 from bankweb.ledger.lookup import clips, history, search
 from bankweb.ledger.lookup.history import look_up
 from bankweb.ledger.lookup.steps import steps
@@ -50,6 +57,9 @@ OPEN: Final = "This transfer may still commit. Press Send to ask again; that can
 TOO_OLD: Final = (
     "This was sent before, and its outcome is gone. Read the statement: pressing Send pays again."
 )
+MISTYPED: Final = (
+    "One of these accounts did not exist when you first sent this. Check them: pressing Send pays."
+)
 _LEVELS: Final = {"committed": messages.SUCCESS, "aborted": messages.WARNING}
 
 
@@ -62,10 +72,12 @@ async def cluster(request: HttpRequest) -> HttpResponse:
     await processes.refresh()
     if request.headers.get("HX-Request"):
         return render(request, "partials/nodes.html", {"clusters": cluster_rows()})
+    form = form_with_values(request, request.GET)
     context = {
         "clusters": cluster_rows(),
-        "form": form_with_values(request.GET),
+        "form": form,
         "outcome": next(iter(await history.find_as_of_now([request.GET.get("tx", "")])), None),
+        "is_open": "key" in form.initial,
         "link_faults": LINK_ARGUMENTS,
         "hosts": hosts.host_rows(),
         "exposed": hosts.exposed_nodes(),
@@ -133,6 +145,8 @@ async def _send_transfer(request: HttpRequest) -> HttpResponse:
     """
     form = TransferForm(request.POST)
     template = "partials/stage_transfer.html" if request.htmx else "unsent.html"
+    if is_of_another_user(request, request.POST):
+        return render(request, template, {"form": form_with_values(request, request.POST)}, status=422)
     if not form.is_valid():
         return render(request, template, {"form": form}, status=422)
     try:
@@ -148,9 +162,12 @@ async def _send_transfer(request: HttpRequest) -> HttpResponse:
         )
         retry = problem.extra.get("retry") if is_about_key else ""
         refused = await _found(request, str(problem.extra.get("id", "")))
-        if retry == NO or (refused and refused.outcome == REFUSED):
+        was_mistyped = problem.code == "invalid"
+        if retry == NO or was_mistyped or (refused and refused.outcome == REFUSED):
             form = TransferForm(form.cleaned_data | {"key": TransferForm()["key"].initial})
-        form.add_error(None, {SAME_KEY: OPEN, NO: TOO_OLD}.get(str(retry), problem.detail))
+        form.add_error(
+            None, {SAME_KEY: OPEN, NO: TOO_OLD}.get(str(retry), MISTYPED if was_mistyped else problem.detail)
+        )
         context = {"form": form, "outcome": refused, "is_open": retry == SAME_KEY}
         return render(request, template, context, status=422)
     start(clips.keep(sent.id, live_feed().run))

@@ -51,6 +51,8 @@ def test_two_followers_die_live_and_the_refusal_goes_with_its_cause(visit: Visit
     # The client tries for 20 seconds.
     expect(page.locator("[data-refused]")).to_contain_text("nothing was done")
     expect(page.locator("[data-result]")).to_have_attribute("data-result", "refused")
+    form, tag = (page.locator(each).bounding_box() for each in ("#transfer", "[data-result] .tag"))
+    assert form["x"] + form["width"] <= tag["x"]
     shelf = visit().open_live_page("/recordings/")
     expect(shelf.locator("#bank-now [data-state=down]")).to_have_count(2)
 

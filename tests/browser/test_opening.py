@@ -16,8 +16,10 @@ def test_a_double_click_opens_once_and_an_open_map_grows(browser, tmp_path, axe)
         visitor = Visitor(browser, url)
         visitor.sign_in_without_page()
         page = visitor.open_live_page("/accounts/1/")
-        page.get_by_label("New accounts").fill("30")
-        page.get_by_role("button", name="Open", exact=True).dblclick()
+        expect(page.get_by_label("How many")).to_be_hidden()
+        page.locator("#opening summary").click()
+        page.get_by_label("How many").fill("30")
+        page.get_by_role("button", name="Open new accounts").dblclick()
         expect(page.get_by_role("heading", level=1)).to_have_text("Statement of account 4")
         assert api_get(visitor, "/api/accounts/count/") == {"count": 33}
         assert serious_violations(page, axe) == []

@@ -2,6 +2,7 @@
 
 import html
 import re
+from datetime import timedelta
 from typing import Any
 
 import pytest
@@ -9,6 +10,7 @@ import pytest
 from bankweb.ledger.gateway import gateway
 from bankweb.rest.problems import Problem
 from tests.site.fakes import Answer, FakeBank, Site
+from tests.site.test_people import create_user, sign_in_with_password
 
 HTMX = {"hx-request": "true"}
 FIRST = {"sender": 1, "receiver": 2, "amount": 3, "key": "form-1"}
@@ -149,3 +151,43 @@ async def test_a_page_without_scripts_does_not_call_a_paid_transfer_not_sent(
     await let_days_pass(site)
     answer = await site.form("/transactions/", **FIRST)
     assert "sent before" in answer.text and "Not sent" not in answer.text and bank.balances[2] == 13
+
+
+async def test_a_repeat_shows_the_time_of_the_payment(site: Site) -> None:
+    from bankweb.ledger.models import Claim
+
+    await send(site, FIRST)
+    earlier = (await Claim.objects.aget()).created - timedelta(hours=1)
+    await Claim.objects.aupdate(created=earlier)
+    assert f"{earlier:%H:%M:%S}" in (await send(site, FIRST)).text
+
+
+async def test_a_transfer_to_an_id_that_was_given_out_since_its_refusal_needs_a_new_send(
+    site: Site, bank: FakeBank
+) -> None:
+    typo = FIRST | {"receiver": 61}
+    assert (await send(site, typo)).status == 422
+    await site.post("/api/accounts/")
+    again = await send(site, typo)
+    assert (again.status, bank.balances[1]) == (422, 10) and "Idempotency" not in again.text
+    await send(site, typo | {"key": key_in(again)})
+    assert bank.balances[61] == 3
+
+
+async def test_a_form_of_another_user_is_neither_paid_nor_filled_in(
+    site: Site, bank: FakeBank, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("bankweb.ledger.paying.resolver.Resolver.add", lambda *_: None)
+    [owner] = re.findall(r'name="owner" value="([^"]+)"', (await site.get("/", token=None)).text)
+    bank.verdicts = ["unknown"]
+    link = (await site.form("/transactions/", next="cluster", **FIRST, owner=owner)).headers["location"]
+    assert (
+        "does not pay it twice."
+        in (await site.get(link, token=None)).text.partition('<template id="unanswered"')[0]
+    )
+    await create_user(site, "bob", "teller")
+    other, _ = await sign_in_with_password(site, "bob")
+    for answer in (await other.get(link, token=None), await send(other, FIRST | {"owner": owner})):
+        assert "Another user" in answer.text and key_in(answer) != FIRST["key"]
+        assert "pay it twice" not in answer.text.partition('<template id="unanswered"')[0]
+    assert len(bank.submitted) == 1

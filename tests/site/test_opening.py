@@ -114,6 +114,18 @@ async def test_form_opens_once_however_often_it_is_sent(site, bank):
     assert bank.last_account == 62
 
 
+@pytest.mark.parametrize("verdict", ["unknown", "lost", "refused:no_majority"])
+async def test_form_with_another_count_tells_of_the_first_opening_and_opens_no_more(site, bank, verdict):
+    await site.sign_in()
+    bank.verdicts = [verdict]
+    await site.form("/accounts/", count=2, key="form-1")
+    changed = await site.form("/accounts/", count=5, key="form-1")
+    if verdict == "unknown":
+        assert (changed.headers["location"], bank.last_account) == ("/accounts/61/", 62)
+    else:
+        assert (changed.status, bank.last_account) == (422, 60) and 'value="form-1"' not in changed.text
+
+
 async def test_form_gets_a_new_key_after_an_abort(site, bank):
     await site.sign_in()
     bank.verdicts = ["lost"]

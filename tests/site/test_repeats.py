@@ -59,6 +59,18 @@ async def test_a_form_runs_again_only_after_the_browser_has_heard_its_answer(
     assert switched == [True, True, False]
 
 
+@pytest.mark.parametrize("headers", [PAGE, PAGE | HTMX], ids=["page", "htmx"])
+async def test_a_poll_in_another_tab_is_no_answer(
+    site: Site, switched: list[bool], headers: dict[str, str]
+) -> None:
+    await site.sign_in()
+    await open_page(site)
+    await unheard(site, "/ambient/", headers, on=1)
+    await site.get("/transactions/", token=None, headers=PAGE | HTMX)
+    await site.form("/ambient/", headers, on=1)
+    assert switched == [True]
+
+
 async def test_two_people_do_not_share_an_answer(site: Site, switched: list[bool]) -> None:
     for browser in (site, Site(site.application)):
         await browser.sign_in()

@@ -71,7 +71,11 @@ async def look_up(owner: str, tx_id: str) -> schemas.KeptTransaction | None:
         key = str(parse_tx_id(tx_id))
     except ValueError:
         return None
-    found = await _find(owner, await requests.stored_key(owner, key))
+    return await transaction_under(owner, await requests.stored_key(owner, key))
+
+
+async def transaction_under(owner: str, key: str) -> schemas.KeptTransaction | None:
+    found = await _find(owner, key)
     if found is None or len(found[0]) != 1:
         return None
     [(record, now)], created = found

@@ -140,4 +140,5 @@ def _refusal_problem(result: TxResult) -> Problem:
 async def send_from_form(record: Record, key: str, owner: str) -> KeptTransaction:
     """Send the transfer of a form; its hidden key prevents a double click from sending it twice."""
     [(record, now)] = await send([record], key, owner)
-    return history.describe(replace(record, body=encode(now)), timezone.now())
+    first_sent = record.claim.created if record.claim else timezone.now()
+    return history.describe(replace(record, body=encode(now)), first_sent)

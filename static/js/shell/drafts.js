@@ -52,11 +52,17 @@ export function restoreFields(forms, savedFields) {
 }
 
 const currentUrl = () => location.pathname + location.search;
-const pageForms = () => findAll("main form");
+/** The transfer form restores itself (panels/transferform.js), since a part of its fields would be another transfer. */
+const pageForms = () => findAll("main form:not([data-transfer])");
+
+let isResumed = false;
+/** Whether the user is back on this page after a sign-in or a forced reload. */
+export const wasInterrupted = () => isResumed;
 
 /** Save the page's form input. If `refused` is true, the next visit to the page restores it. */
 export function saveDraft(refused) {
-  const rows = changedFields(pageForms());
+  // A form that only a script has changed, or that the site has answered, holds no unsent input.
+  const rows = changedFields(pageForms().filter(({ elements }) => [...elements].some(({ editedAt }) => editedAt)));
   withStorage("sessionStorage", (storage) => storage.setItem(STORAGE_KEY, JSON.stringify({ address: currentUrl(), rows, refused })));
 }
 
@@ -75,9 +81,8 @@ export function startDrafts(isSignedOut, showToast) {
   if (draft) {
     // A draft gets one chance to be restored, because signing in leads straight back to its page.
     discardDraft();
-    if (draft.refused && draft.address === currentUrl() && restoreFields(pageForms(), draft.rows) > 0) {
-      showToast("Your input has been restored. It was not sent.", "info");
-    }
+    isResumed = draft.refused && draft.address === currentUrl();
+    if (isResumed && restoreFields(pageForms(), draft.rows) > 0) showToast("Your input has been restored. It was not sent.", "info");
   }
   const signInLink = find("#signed-out a");
   signInLink?.addEventListener("click", () => {
