@@ -30,11 +30,17 @@ from consensus.cli.common.command import UsageError
 from consensus.redistribution.partitioner import hmetis
 from consensus.redistribution.partitioner.compiled import Ids
 from consensus.redistribution.partitioner.hgr import HmetisError
-from consensus.redistribution.partitioner.hypergraph import Hypergraph, costs, imbalances, limits
+from consensus.redistribution.partitioner.hypergraph import (
+    Hypergraph,
+    costs,
+    hypergraph_of,
+    imbalances,
+    limits,
+)
 from consensus.redistribution.partitioner.planner import Options, Plan, plan
 from consensus.redistribution.partitioner.portfolio import partition
+from consensus.redistribution.partitioner.traffic import Sample
 from consensus.redistribution.partitioner.warm_up import warm
-from consensus.redistribution.partitioner.window import Window, cross_shard_pct, hypergraph, window
 
 ROOT: Final = Path(__file__).parents[1]
 NETLIST_RUNS: Final = 8
@@ -53,9 +59,11 @@ RSS_UNIT_BYTES: Final = 1 if sys.platform == "darwin" else 1_024
 """Unit of ``ru_maxrss``."""
 
 
-def generate_window(traffic: Traffic, count: int) -> Window:
+def generate_window(traffic: Traffic, count: int) -> Sample:
     transactions = traffic.transfers(count)
-    return window(traffic.accounts, transactions.start, transactions.accounts)
+    return Sample(
+        traffic.accounts, transactions.start, transactions.accounts, np.zeros(traffic.accounts, np.int64)
+    )
 
 
 def initial_range_placement(accounts: int, k: int) -> Ids:
@@ -128,7 +136,7 @@ def comparison_figure(
 def quality() -> Iterator[Figure]:
     ratios = []
     for kind in ("planted", "planted-zipf", "lfr", "multi"):
-        graph = hypergraph(generate_window(Traffic(kind, ACCOUNTS, seed=1), TRANSFERS))
+        graph = hypergraph_of(generate_window(Traffic(kind, ACCOUNTS, seed=1), TRANSFERS))
         for k in (2, 3, 4, 8):
             mtkahypar_costs = mtkahypar_km1(graph, k, EPSILON, by_load=False)
             builtin_costs = builtin_km1(
@@ -159,7 +167,7 @@ def measure_hub_graphs() -> Iterator[Figure]:
     The clusters are balanced by load.
     """
     for k in (2, 3, 4, 8):
-        graph = hypergraph(generate_window(Traffic("zipf", ACCOUNTS, seed=1), TRANSFERS))
+        graph = hypergraph_of(generate_window(Traffic("zipf", ACCOUNTS, seed=1), TRANSFERS))
         mtkahypar_costs = mtkahypar_km1(graph, k, EPSILON, by_load=True)
         builtin_costs = builtin_km1(
             graph, k, EPSILON, by_load=True, initial_placement=initial_range_placement(ACCOUNTS, k)
@@ -179,9 +187,7 @@ def measure_plans() -> Iterator[Figure]:
     for kind, cross_shard_pct_max in (("planted", 7.1), ("lfr", 11.6)):
         traffic = Traffic(kind, ACCOUNTS, seed=1)
         new_plan = plan(generate_window(traffic, TRANSFERS), current, Options(k=3))
-        observed_pct = cross_shard_pct(
-            generate_window(traffic, TRANSFERS), placement_after(current, new_plan)
-        )
+        observed_pct = generate_window(traffic, TRANSFERS).cross_shard_pct(placement_after(current, new_plan))
         yield Figure(f"{kind} 50k: % across before", new_plan.before.cross_shard_pct)
         yield Figure(f"{kind} 50k: % across on the next 50k", observed_pct, cross_shard_pct_max)
         yield Figure(
@@ -216,10 +222,10 @@ def drift() -> Iterator[Figure]:
         refining_plan = plan(recent_traffic, placement, Options(k=3, flat_only=True, seed=epoch))
         full_plan = plan(recent_traffic, placement, Options(k=3, price=0, seed=epoch))
         upcoming_traffic = generate_window(traffic, TRANSFERS)
-        full_cross_shard_pct = cross_shard_pct(upcoming_traffic, placement_after(placement, full_plan))
+        full_cross_shard_pct = upcoming_traffic.cross_shard_pct(placement_after(placement, full_plan))
         placement = placement_after(placement, refining_plan)
         moved_pcts.append(100 * len(refining_plan.moves) / ACCOUNTS)
-        excess_cross_shard_pcts.append(cross_shard_pct(upcoming_traffic, placement) - full_cross_shard_pct)
+        excess_cross_shard_pcts.append(upcoming_traffic.cross_shard_pct(placement) - full_cross_shard_pct)
     yield Figure("drift 5 %: % of accounts moved per epoch", float(np.mean(moved_pcts)), target=3.5)
     yield Figure(
         "drift 5 %: points above full repartition", float(np.mean(excess_cross_shard_pcts)), target=0.8

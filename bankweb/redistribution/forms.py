@@ -49,9 +49,11 @@ class PlanForm(forms.Form):
         required=False,
         widget=forms.NumberInput({"placeholder": "auto"}),
     )
+    multilevel = forms.BooleanField(label="Force the multilevel search", required=False)
 
     def options(self) -> dict[str, float | str]:
-        return {name: value for name, value in self.cleaned_data.items() if value not in (None, "")}
+        given = {name: value for name, value in self.cleaned_data.items() if value is not False}
+        return {name: value for name, value in given.items() if value not in (None, "")}
 
 
 class MoveForm(forms.Form):

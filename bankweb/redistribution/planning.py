@@ -49,7 +49,16 @@ EVENTS_TRACED_MAX: Final = 600
 """At most this many of the partitioner's events are added to the trace. The stored plan has no such limit."""
 MOVES_TRACED_MAX: Final = 40
 """An event in the trace lists at most this many moves."""
-PARTITIONER_OPTIONS: Final = ("max_moves", "price", "epsilon", "load_epsilon", "seed", "quick", "period")
+PARTITIONER_OPTIONS: Final = (
+    "max_moves",
+    "price",
+    "epsilon",
+    "load_epsilon",
+    "seed",
+    "quick",
+    "multilevel",
+    "period",
+)
 OBSERVING_STOPPED: Final = "stopped while observing the traffic; there is no plan, and nothing moved"
 SEARCH_STOPPED: Final = "stopped while searching for a placement; there is no plan, and nothing moved"
 CAUSES: Final = {
@@ -169,7 +178,7 @@ class Planning:
             plan, cause = _refused_plan(refusal, gatherer().figures_of(sample)), "too_little"
         else:
             trace("hg.snapshot", self.row, vertices=coverage_of(sample).active, nets=sample.count)
-            plan = await self._plan_for(sample, serving)
+            plan = await self._plan_for(sample, serving, document["dots"])
             if plan["status"] == "refused":
                 cause, plan["reason"] = _why_it_would_not_pay(plan, picture.verdict, sample)
             if picture.groups.max() >= 0 and _stays_uneven(plan, sample, self.row.options):
@@ -195,19 +204,20 @@ class Planning:
             "before": plan["before"],
             "predicted": plan["predicted"],
             "ours": plan.pop("ours", None),
-            "picture": records.packed({**document, "search": plan.pop("search", [])}),
+            "picture": records.packed({**document, "search": [], "division": plan.pop("division", None)}),
             "plan": await asyncio.to_thread(records.packed, plan),
             "events": records.packed(self._events),
             "ended": records.now() if is_refused else None,
         }
 
-    async def _plan_for(self, sample: Sample, placement: Placement) -> Plan:
+    async def _plan_for(self, sample: Sample, placement: Placement, dots: list[int]) -> Plan:
         from bankweb.redistribution.earlier_groups import earlier_groups  # they need NumPy
         from consensus.redistribution.partitioner.request import PRICE
         from consensus.redistribution.reservations import has_drifted, is_steady, reservations
 
         asked = self.row.options
         options = {name: asked[name] for name in PARTITIONER_OPTIONS if name in asked}
+        options["dots"] = [account - 1 for account in dots]
         is_made_up = self.row.own_traffic or loads().is_own
         locked = self._locked | (spared().accounts() if is_made_up else set())
         options["locked"] = sorted(account - 1 for account in locked if account <= placement.accounts)

@@ -61,6 +61,9 @@ class PlanOptions(RequestBody):
         ]
         | UnsetType
     ) = UNSET
+    multilevel: (
+        Annotated[bool, about("Use the multilevel search, even if another method would win.")] | UnsetType
+    ) = UNSET
 
 
 class FillOptions(RequestBody):
@@ -359,11 +362,38 @@ class Picture(Body, kw_only=True):
     ]
 
 
+class Division(Body):
+    """How the method whose placement a plan uses has divided the accounts of the plan's window."""
+
+    method: str
+    transactions: int
+    accounts: Annotated[int, about("Those that were searched.")]
+    cut_pct: Annotated[float, about("Percent of the transactions that cross clusters before the first step.")]
+    km1: Annotated[int, about("The clusters that the transactions then touch, less one for each.")]
+    steps: Annotated[
+        list[Document],
+        about(
+            "Each has a `kind` and a `level`. `contract` leaves `vertices` and `nets`, and `onto` has each"
+            " dot's vertex, or -1. `place`, `refine` and `settle` have `moved` vertices, their `moves` as"
+            " [dot, cluster], and `cut_pct` and `km1` afterwards."
+        ),
+    ]
+    candidates: Annotated[
+        list[Document],
+        about(
+            "The results compared, winner first: `method`, `cut_pct`, `km1`, `moves`, `load_imbalance_pct`."
+        ),
+    ]
+    compared_on: Annotated[Literal["trial", "window"], about("A trial leaves out the newest transactions.")]
+    why: Annotated[str, about("Why the winner won; empty if there was no other candidate.")]
+
+
 class StoredPicture(Picture):
     search: Annotated[
         list[Document],
-        about("Each run of a `method`: its `levels`, and its `cuts` as [level, percent] after each FM pass."),
+        about("Only before release 0.13: each run of a `method`, with its `levels` and `cuts`."),
     ]
+    division: Annotated[Division | None, about("Null unless a search has made the plan.")] = None
     ties_after: (
         Annotated[
             list[list[int]],

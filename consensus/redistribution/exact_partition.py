@@ -15,12 +15,13 @@ from typing import Any, Final
 import numpy as np
 
 from consensus.redistribution.partitioner.compiled import Flags, Ids, Ints, seed_state
+from consensus.redistribution.partitioner.division import FLAT
 from consensus.redistribution.partitioner.gains import make_terms, to_graph_arrays
 from consensus.redistribution.partitioner.hypergraph import ACCOUNTS, Hypergraph, build, limits
 from consensus.redistribution.partitioner.order import greedy
-from consensus.redistribution.partitioner.portfolio import FLAT, QUICK, partition, stay_rewards
+from consensus.redistribution.partitioner.portfolio import QUICK, partition, stay_rewards
 from consensus.redistribution.partitioner.refine import refine
-from consensus.redistribution.partitioner.request import Request, serve
+from consensus.redistribution.partitioner.request import Request, sample_of, serve
 from consensus.redistribution.partitioner.traffic import Sample
 
 EPSILON: Final = 0.1
@@ -39,11 +40,7 @@ def answer(request: Request) -> dict[str, Any]:
     In the result, ``moves`` lists (vertex, from block, to block). ``before`` and ``after`` are the
     percentages of transactions that span several blocks, without and with these moves.
     """
-    transaction_starts = np.frombuffer(request.start, "<i8").copy()
-    accounts = np.frombuffer(request.accounts, "<i4").copy()
-    no_reads = np.zeros(request.vertices, dtype=np.int64)
-    sample = Sample(request.vertices, transaction_starts, accounts, no_reads)
-    current_blocks = np.frombuffer(request.current, "<i4").copy()
+    sample, current_blocks = sample_of(request)
     can_improve = sample.count > 0 and request.k > 1
     moves = _find_moves(sample, current_blocks, request.k, request.seed) if can_improve else []
     target_blocks = current_blocks.copy()

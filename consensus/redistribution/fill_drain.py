@@ -15,7 +15,7 @@ from typing import Final
 import numpy as np
 import numpy.typing as npt
 
-from consensus.redistribution.partitioner.groups import Ties, ties_of
+from consensus.redistribution.partitioner.nets import Gains, Nets
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
 
 type Mask = npt.NDArray[np.bool_]
@@ -32,13 +32,20 @@ class _Blocks:
 
     def __init__(self, sample: Sample, current: Ids, is_open: Mask) -> None:
         self.part, self.is_open = current.copy(), is_open
-        self.graph = ties_of(sample, np.arange(sample.vertices))
+        self._nets = Nets.of(sample)
         self.weights = np.column_stack((np.ones(sample.vertices, np.int64), sample.uses() + sample.reads))
         self.used = _sums(current, self.weights, len(is_open))
         self.mean = self.used.sum(axis=0) / is_open.sum()
         accounts, load = self.mean
         # The loads of thin traffic differ by chance, by about the root of their mean.
         self.limit = np.maximum((1 + EPSILON) * self.mean, (math.ceil(accounts), load + math.sqrt(load)))
+
+    def gains(self, pieces: Ints) -> Gains:
+        """The block of each of the ``pieces``, and what each other block would be worth to it."""
+        nets = self._nets.contracted(pieces)
+        homes = np.zeros(nets.vertices, dtype=np.int64)
+        homes[pieces] = self.part
+        return Gains(nets, homes, np.zeros((nets.vertices, len(self.is_open)), dtype=np.int64))
 
 
 def _sums(index: Ints | Ids, weights: Ints, size: int) -> Ints:
@@ -57,11 +64,6 @@ def _pieces(groups: Ints, current: Ids, size_max: float) -> Ints:
     return np.unique(np.where(sizes[pieces] > size_max, alone, keys), return_inverse=True)[1]
 
 
-def _edge_starts(graph: Ties) -> list[int]:
-    starts: list[int] = np.searchsorted(graph.tails, np.arange(graph.vertices + 1)).tolist()
-    return starts
-
-
 # --- draining ------------------------------------------------------------------------------
 
 
@@ -69,37 +71,34 @@ def drained(sample: Sample, groups: Ints, current: Ids, source: int, is_open: Ma
     """Return each account's cluster (*block*) after ``source`` has been emptied into the other clusters.
 
     Only the blocks that ``is_open`` flags receive accounts, and ``source`` must not be one of them. Each
-    group of partners moves together, the busiest first, to the block that has room and that it trades with
-    most. Accounts without traffic go last, and even out the blocks' sizes.
+    group of partners moves together, the busiest first, to the block that has room and that most of its nets
+    touch. Accounts without traffic go last, and even out the blocks' sizes.
     """
     blocks = _Blocks(sample, current, is_open)
-    graph, starts = blocks.graph, _edge_starts(blocks.graph)
     is_known = (blocks.weights[:, 1] > 0) | (groups >= 0)
-    leaving = np.flatnonzero((current == source) & is_known)
-    pieces = _pieces(groups, current, math.inf)[leaving]
-    order = np.argsort(pieces, kind="stable")
-    waiting = np.split(leaving[order], np.flatnonzero(np.diff(pieces[order])) + 1) if len(leaving) else []
-    waiting.sort(key=lambda members: (blocks.weights[members, 1].sum(), len(members)))
-    while waiting:
-        members = waiting.pop()
-        weight = blocks.weights[members].sum(axis=0)
-        has_room = (blocks.used + weight <= blocks.limit) & is_open[:, None]
-        if len(members) > 1 and not has_room[:, 0].any():
-            waiting += list(members[::-1, None])
-            continue
-        edges = np.concatenate([np.arange(starts[member], starts[member + 1]) for member in members])
-        partners = np.bincount(blocks.part[graph.heads[edges]], graph.weights[edges], len(is_open))
-        target = _best_block(blocks, has_room, partners)
-        blocks.part[members] = target
-        blocks.used[target] += weight
+    for pieces in (_pieces(groups, current, math.inf), np.arange(len(current))):
+        if len(leaving := np.unique(pieces[(blocks.part == source) & is_known])):
+            _place(blocks, pieces, leaving)
     _even_out(blocks, np.flatnonzero(blocks.part == source))
     return blocks.part
+
+
+def _place(blocks: _Blocks, pieces: Ints, leaving: Ints) -> None:
+    """Move the pieces ``leaving`` to open blocks, except those of several accounts that fit nowhere."""
+    gains, weights = blocks.gains(pieces), _sums(pieces, blocks.weights, 0)
+    for piece in leaving[np.lexsort(weights[leaving].T)[::-1]].tolist():
+        has_room = (blocks.used + weights[piece] <= blocks.limit) & blocks.is_open[:, None]
+        if weights[piece, 0] == 1 or has_room[:, 0].any():
+            target = _best_block(blocks, has_room, np.array(gains.worth[piece]))
+            gains.move(piece, target)
+            blocks.used[target] += weights[piece]
+    blocks.part = np.array(gains.part, dtype=np.int32)[pieces]
 
 
 def _best_block(blocks: _Blocks, has_room: Mask, partners: Ints) -> int:
     """Choose the cluster (*block*) for a set of accounts that move together.
 
-    ``partners`` says how much the set trades with each block, and the highest of the blocks with room wins.
+    ``partners`` counts the set's nets that touch each block, and the highest of the blocks with room wins.
     If no block has room, the least loaded one is chosen.
     """
     accounts, load = blocks.used.T
@@ -134,10 +133,9 @@ class _Filling:
         self._mean_accounts, self._mean_load = blocks.mean.tolist()
         self._load_max = float(blocks.limit[1])
         self.pieces = _pieces(groups, blocks.part, self._mean_accounts / 2)
-        self._graph = blocks.graph.contracted(self.pieces)
-        homes = np.zeros(self._graph.vertices, dtype=np.int64)
-        homes[self.pieces] = blocks.part
-        self.homes: list[int] = homes.tolist()
+        self._gains = blocks.gains(self.pieces)
+        self.homes = self._gains.part
+        homes = np.array(self.homes)
         self._weights = _sums(self.pieces, blocks.weights, len(homes))
         self._sizes, self._loads = self._weights.T.tolist()
         self._block_sizes, self._block_loads = blocks.used.T.tolist()
@@ -158,37 +156,33 @@ class _Filling:
         has_room = loads[self._target] + load <= self._load_max
         return bool(has_room and loads[self.homes[piece]] - load / 2 > self._mean_load)
 
-    def _move(self, piece: int) -> None:
+    def _move(self, piece: int) -> set[int]:
         for block, sign in ((self.homes[piece], -1), (self._target, 1)):
             self._block_sizes[block] += sign * self._sizes[piece]
             self._block_loads[block] += sign * self._loads[piece]
-        self.homes[piece] = self._target
+        return self._gains.move(piece, self._target)
+
+    def _cost_per_load(self, piece: int) -> float:
+        worth = self._gains.worth[piece]
+        return float((worth[self.homes[piece]] - worth[self._target]) / self._loads[piece])
 
     def take_load(self) -> None:
         """Move groups of accounts (*pieces*) into the target cluster, to give it its share of the load.
 
-        The piece that adds the fewest cross-cluster transactions per unit of load goes first. Once a piece
+        The piece that adds least to km1 per unit of load goes first. Once a piece
         has moved, its partners are cheaper to move, so they tend to follow.
         """
-        graph, starts, homes = self._graph, _edge_starts(self._graph), np.array(self.homes)
-        sign = (homes[graph.heads] == homes[graph.tails]).astype(int) - (homes[graph.heads] == self._target)
-        added: list[float] = np.bincount(graph.tails, sign * graph.weights, graph.vertices).tolist()
         waiting = set(np.flatnonzero(self._may_move & (self._weights[:, 1] > 0)).tolist())
-        heap = [(added[piece] / self._loads[piece], piece) for piece in waiting]
+        heap = [(self._cost_per_load(piece), piece) for piece in waiting]
         heapify(heap)
         while heap:
             _, piece = heappop(heap)  # costs only fall, so a piece's first entry is its present one
             if piece not in waiting:
                 continue
             waiting.remove(piece)
-            if not (self._evens_accounts(piece) and self._evens_load(piece)):
-                continue
-            edges = slice(starts[piece], starts[piece + 1])
-            for partner, ties in zip(graph.heads[edges].tolist(), graph.weights[edges].tolist(), strict=True):
-                if partner in waiting:
-                    added[partner] -= 2 * ties if self.homes[partner] == self.homes[piece] else ties
-                    heappush(heap, (added[partner] / self._loads[partner], partner))
-            self._move(piece)
+            if self._evens_accounts(piece) and self._evens_load(piece):
+                for partner in self._move(piece) & waiting:
+                    heappush(heap, (self._cost_per_load(partner), partner))
 
     def take_accounts(self) -> None:
         """Move sets of partners (*pieces*) into the target cluster, to give it its share of the accounts.

@@ -11,14 +11,13 @@ import numpy as np
 from msgspec import UNSET
 
 from consensus.redistribution.next_epoch.planner import EPOCHS_KEPT, Options, plan_epoch
-from consensus.redistribution.partitioner import plan_document, planner, quick
+from consensus.redistribution.partitioner import plan_document, planner
 from consensus.redistribution.partitioner.groups import find_groups, newer_groups
 from consensus.redistribution.partitioner.idle import Room
-from consensus.redistribution.partitioner.move_list import group_by_group
+from consensus.redistribution.partitioner.move_list import explained, group_by_group
 from consensus.redistribution.partitioner.request import Limit, Request, sample_of, serve
 from consensus.redistribution.partitioner.traffic import Sample
 
-METHOD: Final = "forecast + FM"
 UNLIMITED_SLACK: Final = 1e3
 
 
@@ -47,6 +46,7 @@ def answer(request: Request) -> dict[str, Any]:
         is_load_slack_set=request.load_epsilon is not UNSET,
         max_moves=request.max_moves,
         seed=request.seed,
+        multilevel=request.multilevel,
     )
     if request.price is not None:
         options = replace(options, price=request.price)
@@ -60,27 +60,25 @@ def answer(request: Request) -> dict[str, Any]:
         locked=request.locked,
         groups=newer_groups(groups, request.earlier_groups),
     )
-    target, moved, expected = plan_epoch(periods, current, options, request.locked, request.misses, room)
+    target, moved, expected, tried, placed = plan_epoch(
+        periods, current, options, request.locked, request.misses, room
+    )
     before = planner.Figures(**periods[-1].figures(current, k))._replace(window=sample.count)
     predicted = planner.Figures(**sample.figures(target, k))._replace(
         cross_shard_pct=expected.cross_shard_pct, load_imbalance_pct=expected.load_imbalance_pct
     )
-    trial = planner.Trial(
-        0.0, 0.0, expected.unmoved_pct, expected.cross_shard_pct, predicted._replace(window=expected.held_out)
-    )
-    newest = periods[-1]
+    if not len(moved):
+        return plan_document.document(request, planner.refused_plan(planner.NO_MOVE_PAYS, before, predicted))
+    trial, newest = planner.Trial(predicted, tried.km1_unmoved, tried.km1), periods[-1]
     refusal = trial.refusal(before, planner.Options(k, load_epsilon=request.load_epsilon), newest)
     if not refusal and not options.is_load_slack_set and groups.max() >= 0:
         held_out = newest.select(np.arange(newest.count) >= newest.count - expected.held_out)
         refusal = trial.net_refusal(before, held_out, room, target)
-    if not len(moved):
-        refusal = planner.refused_plan(planner.NO_MOVE_PAYS, before, predicted)
     if refusal:
         return plan_document.document(request, refusal)
     order = room.interleaved(group_by_group(sample, current, target, groups), target)
-    document = plan_document.document(
-        request, replace(quick.plan_of(sample, current, target, order, k, predicted, METHOD), before=before)
-    )
+    made = planner.plan_of(sample, current, explained(sample, current, target, order), k, placed)
+    document = plan_document.document(request, replace(made, before=before, predicted=predicted))
     document["predicted"] |= {
         name: getattr(expected, name) for name in ("low_pct", "high_pct", "unseen_pct", "paid_after")
     }

@@ -283,5 +283,6 @@ def taken_back(
         "verdict": TOGETHER if picture["verdict"] == SCATTERED else picture["verdict"],
         "cut_nets": [],
         "search": [],
+        "division": None,
         "ties_after": [],
     }

@@ -402,6 +402,9 @@ def _with_bank_ids(plan: dict[str, Any], clusters: list[ClusterId]) -> dict[str,
         for row in partner_rows:
             vertex, shared_transactions, block = row
             row[:] = vertex + 1, shared_transactions, clusters[block]
+    for step in plan["division"]["steps"] if plan["division"] else ():
+        for move in step.get("moves", ()):
+            move[1] = clusters[move[1]]
     return plan
 
 

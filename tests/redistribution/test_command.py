@@ -16,7 +16,7 @@ from consensus.cli import partition as partition_command
 from consensus.redistribution.partitioner import hmetis, mtkahypar_engine
 from consensus.redistribution.partitioner.empty_blocks import filled
 from consensus.redistribution.partitioner.hypergraph import block_weights, costs, limits
-from consensus.redistribution.partitioner.labels import assignment, renumber_blocks
+from consensus.redistribution.partitioner.labels import assignment, block_numbers
 from consensus.redistribution.partitioner.portfolio import partition
 from tests.redistribution.graphs import communities, graph_of, least_km1
 
@@ -121,7 +121,7 @@ def test_renumbering_blocks_keeps_most_accounts_in_place() -> None:
     graph = graph_of(6, [(1, (0, 1))])
     current = np.array([0, 0, 1, 1, 2, 2], dtype=np.int32)
     part = np.array([2, 2, 0, 0, 1, 0], dtype=np.int32)
-    assert renumber_blocks(graph, part, current, 3).tolist() == [0, 0, 1, 1, 2, 1]
+    assert block_numbers(graph, part, current, 3)[part].tolist() == [0, 0, 1, 1, 2, 1]
     # The renumbering solves an assignment problem. No swap of two rows' columns may lower the total cost.
     rng = np.random.default_rng(3)
     cost = rng.integers(-50, 50, (6, 6))

@@ -8,17 +8,21 @@ import numpy as np
 import pytest
 
 from consensus.benchmark.communities import Traffic
-from consensus.redistribution.partitioner.hypergraph import limits
+from consensus.redistribution.partitioner.hypergraph import hypergraph_of, limits
 from consensus.redistribution.partitioner.planner import GAIN_MIN_POINTS, Options, Plan, plan
 from consensus.redistribution.partitioner.request import TOO_THIN, coverage
-from consensus.redistribution.partitioner.window import Window, cross_shard_pct, hypergraph, window
+from consensus.redistribution.partitioner.traffic import Sample
 
 pytestmark = pytest.mark.long
 
 ACCOUNTS = 900
 
 
-def generate_window(kind: str, count: int, seed: int = 1) -> Window:
+def window(accounts, start, pins):
+    return Sample(accounts, start, pins, np.zeros(accounts, dtype=np.int64))
+
+
+def generate_window(kind: str, count: int, seed: int = 1) -> Sample:
     transfers = Traffic(kind, ACCOUNTS, seed).transfers(count)
     return window(ACCOUNTS, transfers.start, transfers.accounts)
 
@@ -29,13 +33,13 @@ def range_partition(k: int = 3) -> np.ndarray:
 
 
 @pytest.fixture(scope="module")
-def window_and_plan() -> tuple[Window, Plan]:
+def window_and_plan() -> tuple[Sample, Plan]:
     traffic = generate_window("planted", 9_000)
     return traffic, plan(traffic, range_partition(), Options(k=3))
 
 
 def test_prediction_holds_on_traffic_that_the_planner_has_not_seen(
-    window_and_plan: tuple[Window, Plan],
+    window_and_plan: tuple[Sample, Plan],
 ) -> None:
     _traffic, new_plan = window_and_plan
     assert new_plan.status == "planned"
@@ -46,12 +50,12 @@ def test_prediction_holds_on_traffic_that_the_planner_has_not_seen(
     part = range_partition()
     for move in new_plan.moves:
         part[move.account] = move.target
-    observed_pct = cross_shard_pct(window(ACCOUNTS, later_transfers.start, later_transfers.accounts), part)
+    observed_pct = window(ACCOUNTS, later_transfers.start, later_transfers.accounts).cross_shard_pct(part)
     assert abs(observed_pct - new_plan.predicted.cross_shard_pct) < 1.5
     assert observed_pct < 12
 
 
-def test_moves_start_at_current_cluster_and_respect_both_limits(window_and_plan: tuple[Window, Plan]) -> None:
+def test_moves_start_at_current_cluster_and_respect_both_limits(window_and_plan: tuple[Sample, Plan]) -> None:
     traffic, new_plan = window_and_plan
     part = range_partition()
     assert len({move.account for move in new_plan.moves}) == len(new_plan.moves)
@@ -60,13 +64,13 @@ def test_moves_start_at_current_cluster_and_respect_both_limits(window_and_plan:
         part[move.account] = move.target
     assert new_plan.predicted.account_imbalance_pct <= 3.01
     assert new_plan.predicted.load_imbalance_pct <= 3.01
-    graph = hypergraph(traffic)
+    graph = hypergraph_of(traffic)
     block_limits = limits(graph, k=3, epsilon=0.03, load_epsilon=0.03)
     for block in range(3):
         assert (graph.vertex_weight[part == block].sum(axis=0) <= block_limits).all()
 
 
-def test_each_move_reports_what_it_saves(window_and_plan: tuple[Window, Plan]) -> None:
+def test_each_move_reports_what_it_saves(window_and_plan: tuple[Sample, Plan]) -> None:
     traffic, new_plan = window_and_plan
     part = range_partition()
     pairs = [traffic.accounts[start : start + 2] for start in range(0, len(traffic.accounts), 2)]
@@ -85,7 +89,7 @@ def test_each_move_reports_what_it_saves(window_and_plan: tuple[Window, Plan]) -
 
 
 def test_planned_order_of_moves_saves_more_at_halfway_than_account_order(
-    window_and_plan: tuple[Window, Plan],
+    window_and_plan: tuple[Sample, Plan],
 ) -> None:
     traffic, new_plan = window_and_plan
     half = len(new_plan.moves) // 2
@@ -94,7 +98,7 @@ def test_planned_order_of_moves_saves_more_at_halfway_than_account_order(
         part = range_partition()
         for move in moves:
             part[move.account] = move.target
-        return cross_shard_pct(traffic, part)
+        return traffic.cross_shard_pct(part)
 
     assert (
         cross_shard_pct_after(new_plan.moves[:half])
@@ -106,7 +110,7 @@ def test_planned_order_of_moves_saves_more_at_halfway_than_account_order(
     )
 
 
-def test_the_same_window_gives_the_same_plan(window_and_plan: tuple[Window, Plan]) -> None:
+def test_the_same_window_gives_the_same_plan(window_and_plan: tuple[Sample, Plan]) -> None:
     traffic, new_plan = window_and_plan
     assert plan(traffic, range_partition(), Options(k=3)) == new_plan
 
@@ -167,7 +171,7 @@ def test_move_budget_is_respected_and_a_larger_one_saves_more() -> None:
         part = range_partition()
         for move in new_plan.moves:
             part[move.account] = move.target
-        cross_shard_pcts.append(cross_shard_pct(traffic, part))
+        cross_shard_pcts.append(traffic.cross_shard_pct(part))
     assert cross_shard_pcts[0] > cross_shard_pcts[1] > cross_shard_pcts[2]
 
 
@@ -178,20 +182,13 @@ def test_locked_accounts_are_not_moved() -> None:
     assert not any(locked[move.account] for move in new_plan.moves)
 
 
-def test_a_bank_that_was_just_partitioned_is_left_alone(window_and_plan: tuple[Window, Plan]) -> None:
+def test_a_bank_that_was_just_partitioned_is_left_alone(window_and_plan: tuple[Sample, Plan]) -> None:
     _traffic, new_plan = window_and_plan
     part = range_partition()
     for move in new_plan.moves:
         part[move.account] = move.target
     second_plan = plan(generate_window("planted", 9_000), part, Options(k=3, flat_only=True))
     assert second_plan.status == "refused"
-
-
-def test_inconsistent_window_is_refused() -> None:
-    with pytest.raises(ValueError, match="lengths"):
-        window(3, np.array([0, 2]), np.array([0], dtype=np.int32))
-    with pytest.raises(ValueError, match="from 0 to 2"):
-        window(3, np.array([0, 2]), np.array([0, 3], dtype=np.int32))
 
 
 def test_a_refusal_names_the_unseen_accounts_that_it_counts() -> None:

@@ -22,7 +22,6 @@ from consensus.redistribution.partitioner.plan_document import CURVE_POINTS, PAR
 from consensus.redistribution.partitioner.planner import Options, plan
 from consensus.redistribution.partitioner.request import request_of
 from consensus.redistribution.partitioner.traffic import Sample
-from consensus.redistribution.partitioner.window import window
 
 pytestmark = pytest.mark.long
 
@@ -57,7 +56,7 @@ def test_subprocess_makes_the_same_plan_as_the_planner() -> None:
     assert all(line.keys() == {"event"} for line in lines[:-1])
     assert {line["event"]["k"] for line in lines[:-1]} >= {"hg.moves", "hg.quality"}
     plan_document = lines[-1]["plan"]
-    expected = plan(window(ACCOUNTS, sample.start, sample.accounts), current_blocks, Options(k=3, seed=7))
+    expected = plan(sample, current_blocks, Options(k=3, seed=7))
     assert (plan_document["id"], plan_document["status"]) == (expected.id, "planned")
     assert plan_document["moves"] == [list(move) for move in expected.moves]
     assert plan_document["predicted"]["cross_shard_pct"] < 10 < plan_document["before"]["cross_shard_pct"]
@@ -65,7 +64,9 @@ def test_subprocess_makes_the_same_plan_as_the_planner() -> None:
 
 @pytest.mark.parametrize("accounts", [9_000, 1_000_000])
 async def test_idle_accounts_do_not_decide_the_method(monkeypatch: pytest.MonkeyPatch, accounts: int) -> None:
-    run = AsyncMock(return_value=({"moves": [], "snapshot": {"vertices": []}, "partners": []}, []))
+    run = AsyncMock(
+        return_value=({"moves": [], "snapshot": {"vertices": []}, "partners": [], "division": None}, [])
+    )
     monkeypatch.setattr(plans, "_run_partitioner", run)
     monkeypatch.setattr(plans, "is_warm", AsyncMock(return_value=True))
     await plans.make_plan(Sample.of(accounts, [[1, 2]]), plans.Placement(generate(accounts=accounts)), {})

@@ -7,14 +7,11 @@ import pytest
 
 from consensus.benchmark.communities import Traffic
 from consensus.redistribution import picture
-from consensus.redistribution.partitioner import planner, planning, quick
+from consensus.redistribution.partitioner import planner, quick
 from consensus.redistribution.partitioner.groups import find_groups
 from consensus.redistribution.partitioner.hgr import parse, text_of
-from consensus.redistribution.partitioner.move_list import km1
 from consensus.redistribution.partitioner.planner import Options, Plan
-from consensus.redistribution.partitioner.request import request_of
 from consensus.redistribution.partitioner.traffic import Sample
-from consensus.redistribution.partitioner.window import window
 from consensus.redistribution.picture import Picture
 
 ACCOUNTS = 1_800
@@ -53,7 +50,7 @@ def test_a_new_cluster_gets_whole_groups(is_quick: bool) -> None:
     if is_quick:
         made = quick.plan(sample, blocks, Options(4), np.zeros(0, dtype=np.int64))
     else:
-        made = planner.plan(window(ACCOUNTS, sample.start, sample.accounts), blocks, Options(4))
+        made = planner.plan(sample, blocks, Options(4))
     blocks[[move.account for move in made.moves]] = [move.target for move in made.moves]
     later = draw(traffic, 30_000).figures(blocks, 4)
     assert later["cross_shard_pct"] < 10 and later["load_imbalance_pct"] < 8
@@ -65,9 +62,9 @@ def test_each_move_saves_what_a_recount_finds() -> None:
     blocks = RANGES.copy()
     for move in plan(sample).moves[:60]:
         assert blocks[move.account] == move.source
-        before = km1(sample, blocks)
+        before = sample.km1(blocks).sum()
         blocks[move.account] = move.target
-        assert before - km1(sample, blocks) == move.saved
+        assert before - sample.km1(blocks).sum() == move.saved
 
 
 def test_locks_and_budget_are_respected() -> None:
@@ -85,22 +82,10 @@ def test_random_traffic_is_refused() -> None:
 def test_plan_for_hubs_only_evens_out_the_load_and_promises_no_more(is_quick: bool) -> None:
     traffic = Traffic("zipf", ACCOUNTS, seed=1)
     sample = draw(traffic, 12_000)
-    seen = window(ACCOUNTS, sample.start, sample.accounts)
-    made = plan(sample) if is_quick else planner.plan(seen, RANGES, Options(3))
+    made = plan(sample) if is_quick else planner.plan(sample, RANGES, Options(3))
     assert made.predicted.load_imbalance_pct < 3.1 < 10 < made.before.load_imbalance_pct
     later_pct = draw(traffic, 30_000).cross_shard_pct(placement_after(made))
     assert len(made.moves) < ACCOUNTS / 5 and abs(later_pct - made.predicted.cross_shard_pct) < 2
-
-
-def test_search_log_ends_at_the_cut_of_the_plan_for_both_partitioners() -> None:
-    sample = draw(Traffic("planted", ACCOUNTS, seed=1))
-    for is_quick in (True, False):
-        document = planning.answer(request_of(sample, RANGES, 3, quick=is_quick), lambda event: None)
-        final_cuts = [run["cuts"][-1][1] for run in document["search"] if not run["trial"]]
-        assert min(final_cuts) == pytest.approx(document["table"][-1]["cross_shard_pct"], abs=0.3)
-        run = next(run for run in document["search"] if run["method"] != "flat")
-        sizes = [level["vertices"] for level in run["levels"]]
-        assert sizes == sorted(sizes, reverse=True) and len(sizes) > 1
 
 
 def test_given_partition_is_reached_with_the_fewest_moves() -> None:

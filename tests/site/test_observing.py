@@ -19,7 +19,6 @@ from bankweb.redistribution.traffic import coverage_of, gatherer
 from consensus.redistribution.partitioner.planner import Options, plan
 from consensus.redistribution.partitioner.request import TOO_THIN
 from consensus.redistribution.partitioner.traffic import Sample
-from consensus.redistribution.partitioner.window import window as planner_window
 from tests.site.fakes import Site, until
 from tests.site.test_redistributions import traffic_report
 
@@ -75,7 +74,7 @@ def test_window_is_not_enough_once_many_new_accounts_start_to_appear() -> None:
 def test_readiness_and_planner_agree_on_what_is_enough(transactions: int) -> None:
     sample = random_window(transactions)
     plan_result = plan(
-        planner_window(ACCOUNTS, sample.start, sample.accounts),
+        sample,
         (np.arange(ACCOUNTS) % 3).astype(np.int32),  # the current owner of each account
         Options(3),  # three clusters
     )

@@ -113,12 +113,12 @@ async def test_one_click_brings_traffic_moves_measures_and_is_taken_back(site: S
     second_click = await site.post(URL, CLICK)
     assert (second_click.status, second_click.json["redistribution"]) == (409, begun["id"])
     done = await settled(site, begun["id"])
-    assert (done["state"], done["own_traffic"], done["method"]) == ("result", True, "label propagation + FM")
+    assert (done["state"], done["own_traffic"], done["method"]) == ("result", True, "whole groups")
     assert done["before"]["cross_shard_pct"] > 60 and done["predicted"]["cross_shard_pct"] < 10
     assert not nodes.loads_running and not experiments().holders
 
     picture = (await site.get(f"{URL}{done['id']}/picture/")).json
-    assert (picture["group_count"], picture["verdict"]) == (15, "scattered") and picture["search"]
+    assert (picture["group_count"], picture["verdict"]) == (15, "scattered") and picture["division"]["steps"]
     owners = picture["owners"]
     for batch in (await site.get(f"{URL}{done['id']}/batches/")).json["batches"]:
         for dot in batch["dots"]:

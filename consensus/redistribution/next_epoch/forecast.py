@@ -6,12 +6,14 @@ likely to continue. That rate is measured on the past epochs, for all accounts t
 """
 
 from collections.abc import Sequence
+from dataclasses import replace
+from itertools import islice
 from typing import Final, NamedTuple
 
 import numpy as np
 import numpy.typing as npt
 
-from consensus.redistribution.partitioner.groups import Ties, pairs_of
+from consensus.redistribution.partitioner.nets import Nets
 from consensus.redistribution.partitioner.traffic import Ints, Sample
 
 type Floats = npt.NDArray[np.float64]
@@ -48,12 +50,12 @@ to say otherwise.
 class Forecast(NamedTuple):
     """The traffic that is expected in the next ``HORIZON_EPOCHS`` epochs. A transaction weighs ``SCALE``.
 
-    ``ties`` is the graph of who will trade with whom, and ``load`` has the accesses to each account. In both,
+    ``nets`` says who will trade with whom, and ``load`` has the accesses to each account. In both,
     vertex i is the account ``active[i]``.
     """
 
     active: Ints
-    ties: Ties
+    nets: Nets
     load: Floats
 
 
@@ -68,27 +70,39 @@ def forecast(epochs: Sequence[Sample], fade: float, length: int, *, newcomers: b
     """
     weights = fade ** np.arange(len(epochs) - 1, -1, -1.0)
     weights *= SCALE * HORIZON_EPOCHS * length / max(float(weights @ [epoch.count for epoch in epochs]), 1e-9)
-    pairs = [pairs_of(epoch) for epoch in epochs]
-    firsts, others = (np.concatenate(side) for side in zip(*pairs, strict=True))
-    weight = np.repeat(weights, [len(first) for first, _ in pairs])
+    past, weight = Nets.of(Sample.joined(epochs)), np.repeat(weights, [epoch.count for epoch in epochs])
     accesses = np.array([epoch.uses() + epoch.reads for epoch in epochs])
     load, rate = weights @ accesses, return_rates(epochs, fade)
-    returning = weight * np.minimum(rate[firsts], rate[others])
+    nets = _returning(past, weight, rate)
     if newcomers:
-        heir = _heirs(firsts, others, rate, is_passing=accesses.sum(axis=0) < PASSING_USES)
-        inherited = weight * np.minimum(rate[heir[firsts]], rate[heir[others]]) - returning
-        firsts, others = np.r_[firsts, heir[firsts]], np.r_[others, heir[others]]
-        returning = np.r_[returning, inherited]
+        heir = _heirs(past, rate, is_passing=accesses.sum(axis=0) < PASSING_USES)
+        inherited = _returning(replace(past, pins=heir[past.pins]), weight, rate)
+        nets = Nets(
+            past.vertices,
+            np.r_[nets.start, nets.start[-1] + inherited.start[1:]],
+            np.r_[nets.pins, inherited.pins],
+            np.r_[nets.weights, inherited.weights - nets.weights],
+        )
         load = rate * load + np.bincount(heir, (1 - rate) * load, len(rate))
     active = np.flatnonzero(accesses.any(axis=0))
-    index = np.zeros(len(rate), dtype=np.intp)
-    index[active] = np.arange(len(active))
-    tails, heads = index[np.minimum(firsts, others)], index[np.maximum(firsts, others)]
-    unmerged = Ties(tails, heads, np.ceil(returning).astype(np.int64), np.zeros_like(active))
-    return Forecast(active, unmerged.contracted(np.arange(len(active))), load[active])
+    return Forecast(active, nets.among(active), load[active])
 
 
-def _heirs(firsts: Ints, others: Ints, rate: Floats, is_passing: np.ndarray) -> Ints:
+def _returning(nets: Nets, weight: Floats, rate: Floats) -> Nets:
+    """The ``nets`` with the share of their ``weight`` that will continue.
+
+    A net continues as long as two of its accounts return. One that is far less likely to than those two is
+    left out, so that it neither moves nor keeps the others from moving.
+    """
+    rates, share = rate[nets.pins], np.zeros(len(weight))
+    for places, others in nets.pairings():
+        np.maximum.at(share, nets.net_of[places], np.minimum(rates[places], rates[others]))
+    is_kept = rates >= share[nets.net_of] / 2
+    start = np.r_[0, is_kept.cumsum()][nets.start]
+    return Nets(nets.vertices, start, nets.pins[is_kept], np.ceil(weight * share).astype(np.int64))
+
+
+def _heirs(nets: Nets, rate: Floats, is_passing: np.ndarray) -> Ints:
     """For each account, the account to which the forecast assigns its future traffic.
 
     An account with few transactions (``is_passing``) will probably not return, but a similar one will trade
@@ -98,7 +112,8 @@ def _heirs(firsts: Ints, others: Ints, rate: Floats, is_passing: np.ndarray) -> 
     itself = np.arange(len(rate))
     partner = itself.copy()
     # Of several values for one index the last stays, so they are written from the newest to the oldest.
-    partner[np.column_stack((firsts, others)).ravel()[::-1]] = np.column_stack((others, firsts)).ravel()[::-1]
+    for places, others in islice(nets.pairings(), 1):
+        partner[nets.pins[places[::-1]]] = nets.pins[others[::-1]]
     return np.where(is_passing & (rate[partner] > rate), partner, itself)
 
 

@@ -4,12 +4,12 @@ The prediction comes from a *trial*: a rougher plan that is made without the new
 evaluated on them. Unlike a random sample, the newest transactions include accounts that have not been seen
 before, and any change in the traffic.
 
-If the trial improves neither the share of cross-cluster transactions nor the balance of load, nothing moves.
+If the trial improves neither km1 nor the balance of load, nothing moves.
 """
 
 import math
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -18,8 +18,8 @@ from consensus.redistribution.next_epoch.forecast import HORIZON_EPOCHS, SCALE, 
 from consensus.redistribution.next_epoch.newcomers import UNPLACED, open_newcomers
 from consensus.redistribution.next_epoch.search import ROUGH, THOROUGH, Effort, Problem, refine, search
 from consensus.redistribution.partitioner import K_MAX
-from consensus.redistribution.partitioner.busy import Busy
-from consensus.redistribution.partitioner.groups import Ties
+from consensus.redistribution.partitioner.busy import Busy, Placed
+from consensus.redistribution.partitioner.division import FLAT, Division
 from consensus.redistribution.partitioner.idle import Room
 from consensus.redistribution.partitioner.load_slack import LoadSlack
 from consensus.redistribution.partitioner.request import Limit
@@ -42,7 +42,7 @@ A cross-cluster transaction costs only 1, so a plan would rather separate partne
 DRIFT_POINTS: Final = 10.0
 """Older epochs are dropped if a plan from the newest epoch alone is better by this many percentage points.
 
-Both plans are compared by their cross-cluster share on held-out traffic.
+Both plans are compared by their km1 for each transaction of the held-out traffic.
 """
 STANDARD_ERRORS_MIN: Final = 2.0
 """A trial's gain counts only if it exceeds this many standard errors.
@@ -66,6 +66,7 @@ class Options:
             it, to keep a group of trading partners in one cluster.
         newcomers: true if a new account will be opened in its first partner's cluster; false if its cluster
             is fixed already.
+        multilevel: use the multilevel search, even if another method would do better.
     """
 
     k: int
@@ -76,6 +77,7 @@ class Options:
     newcomers: bool = False
     seed: int = 0
     is_load_slack_set: bool = True
+    multilevel: bool = False
 
     def __post_init__(self) -> None:
         if not 1 <= self.k <= K_MAX:
@@ -110,12 +112,15 @@ class Prediction(NamedTuple):
 class EpochPlan(NamedTuple):
     """A plan for the next epoch. ``owners`` has the new cluster of each account.
 
-    ``moved`` lists the accounts that change their cluster, the busiest first.
+    ``moved`` lists the accounts that change their cluster, the busiest first. ``placed`` tells how a live
+    bank's placement was found.
     """
 
     owners: Ids
     moved: Ints
     prediction: Prediction
+    trial: _Trial
+    placed: Placed | None
 
 
 type Place = Callable[[Sequence[Sample], Ids], Ids]
@@ -143,17 +148,16 @@ def plan_epoch(
     epochs = epochs[-EPOCHS_KEPT:]
     slack = LoadSlack.of(Limit(options.load_slack, options.is_load_slack_set), epochs[-1], options.k)
     place = _Placer(options, epochs[-1].count, locked, room, slack).place
-    trial = _Trial.of(epochs, owners, options, place)
-    if len(epochs) > 1 and 100 * trial.crosses.sum() > DRIFT_POINTS * len(trial.crosses):
-        afresh = _Trial.of(epochs, owners, options, lambda past, present: place(past[-1:], present))
-        if 100 * (trial.crosses.mean() - afresh.crosses.mean()) > DRIFT_POINTS:
+    trial = _Trial.of(epochs, owners, options, lambda past, present: place(past, present)[0])
+    if len(epochs) > 1 and 100 * trial.km1.sum() > DRIFT_POINTS * len(trial.km1):
+        afresh = _Trial.of(epochs, owners, options, lambda past, present: place(past[-1:], present)[0])
+        if 100 * (trial.km1.mean() - afresh.km1.mean()) > DRIFT_POINTS:
             trial, epochs = afresh, epochs[-1:]
-    target = owners
-    if trial.lowers_share() or trial.evens_load(slack.tolerated):
-        target = place(epochs, owners, THOROUGH)
+    is_worthwhile = trial.lowers_km1() or trial.evens_load(slack.tolerated)
+    target, placed = place(epochs, owners, THOROUGH) if is_worthwhile else (owners, None)
     moved = np.flatnonzero(target != owners)
     moved = moved[np.argsort(-epochs[-1].uses()[moved], kind="stable")]
-    return EpochPlan(target, moved, trial.prediction(len(moved), options.price, misses))
+    return EpochPlan(target, moved, trial.prediction(len(moved), options.price, misses), trial, placed)
 
 
 def predict(
@@ -184,44 +188,45 @@ class _Placer:
     room: Room | None
     slack: LoadSlack
 
-    def place(self, epochs: Sequence[Sample], owners: Ids, effort: Effort = ROUGH) -> Ids:
+    def place(
+        self, epochs: Sequence[Sample], owners: Ids, effort: Effort = ROUGH
+    ) -> tuple[Ids, Placed | None]:
         options, room = self.options, self.room
         if options.k == 1 or not any(epoch.count for epoch in epochs):
-            return owners
+            return owners, None
         traffic = forecast(epochs, options.fade, self.length, newcomers=options.newcomers)
         current, rng = owners[traffic.active].astype(np.intp), np.random.default_rng(options.seed)
-        # An account whose ties together are worth less than a move stays, which shrinks the search.
-        at_stake = np.bincount(traffic.ties.tails, traffic.ties.weights, len(current))
-        is_free = (at_stake > SCALE * options.price) & ~np.isin(traffic.active, self.locked)
+        # An account whose nets together are worth less than a move stays, which shrinks the search.
+        is_free = (traffic.nets.degrees() > SCALE * options.price) & ~np.isin(traffic.active, self.locked)
         if not is_free.any():
-            return owners
+            return owners, None
 
         def problem(slack: float = self.slack.aimed, extra_moves: Floats | None = None) -> Problem:
             return _restricted(self._problem(traffic, current, slack, extra_moves), current, is_free)
 
-        def with_fixed(free_part: Ints) -> Ints:
-            part = current.copy()
-            part[is_free] = free_part
-            return part
-
-        def searched() -> Ints:
-            return with_fixed(search(problem(), current[is_free], rng, effort))
+        def searched() -> list[Division]:
+            found = search(problem(), current[is_free], rng, effort)
+            allowed = (each for each in found if each.method != FLAT or not options.multilevel)
+            return [division.widened(is_free, current) for division in allowed]
 
         def refined(part: Ints, slack: float, extra_moves: Floats | None) -> Ints:
-            return with_fixed(refine(problem(slack, extra_moves), part[is_free]))
+            improved = current.copy()
+            improved[is_free] = refine(problem(slack, extra_moves), part[is_free])
+            return improved
 
-        busy = None
+        busy = placed = None
         if room is not None:
-            window, expected = Sample.joined(epochs), (traffic.ties, traffic.load)
+            window, expected = Sample.joined(epochs), (traffic.nets, traffic.load)
             price = options.price * window.count / (HORIZON_EPOCHS * self.length)
             busy = Busy(window, room, traffic.active, ~is_free, self.slack, price, expected)
-        part = searched() if busy is None else busy.placed(searched, refined).part
+            placed = busy.placed(searched, refined, search_only=options.multilevel)
+        part = (placed or searched()[0]).part
         accounts, target = traffic.active[is_free], owners.copy()
         target[accounts] = part[is_free]
         shortened = target
         if options.max_moves is not None:
             shortened = self._shortened(problem(), accounts, owners, target, options.max_moves)
-        return shortened if busy is None else busy.room.made(busy.within_budget(target, shortened))
+        return shortened if busy is None else busy.room.made(busy.within_budget(target, shortened)), placed
 
     def _problem(self, traffic: Forecast, current: Ints, slack: float, extra_moves: Floats | None) -> Problem:
         k, price = self.options.k, SCALE * self.options.price
@@ -233,7 +238,7 @@ class _Placer:
             account_price = load.max() + 2 * price  # more than any account gains by staying
             weights.append(np.full(len(load), account_price))
             rooms.append(account_price * self.room.at_most(traffic.active))
-        return Problem(traffic.ties, pull, np.column_stack(weights), np.column_stack(rooms))
+        return Problem(traffic.nets, pull, np.column_stack(weights), np.column_stack(rooms))
 
     def _shortened(self, problem: Problem, accounts: Ints, owners: Ids, target: Ids, max_moves: int) -> Ids:
         """Cut ``target`` down to ``max_moves`` moves, by undoing the moves that gain least.
@@ -253,18 +258,18 @@ class _Placer:
 def _restricted(problem: Problem, part: Ints, is_free: np.ndarray) -> Problem:
     """Reduce ``problem`` to the vertices that may move, which ``is_free`` flags.
 
-    The other vertices stay as in ``part``. They take up room, and attract their partners to their blocks.
+    The other vertices stay as in ``part``. They take up room, and attract their partners to their blocks. The
+    free pins of a net share its attraction, since the net gains only once if they all come.
     """
-    tails, heads, weights, inner = problem.ties
-    index, is_kept = np.cumsum(is_free) - 1, is_free[tails] & is_free[heads]
-    fixed = problem._replace(
-        ties=Ties(tails, heads, weights * ~is_free[heads], inner), weight=problem.weight * ~is_free[:, None]
-    )
+    nets, k = problem.nets, len(problem.room)
+    free_pins = np.bincount(nets.net_of, is_free[nets.pins], len(nets.weights)).astype(np.int64)
+    shared = replace(nets, weights=nets.weights // np.maximum(free_pins, 1))
+    attraction = shared.worth(np.where(is_free, k, part), k + 1)[:, :k]
     return Problem(
-        Ties(index[tails[is_kept]], index[heads[is_kept]], weights[is_kept], inner[is_free]),
-        fixed.worth(part)[is_free],
+        nets.among(np.flatnonzero(is_free)),
+        (problem.pull + attraction)[is_free],
         problem.weight[is_free],
-        problem.room - fixed.used(part),
+        problem.room - problem._replace(weight=problem.weight * ~is_free[:, None]).used(part),
     )
 
 
@@ -272,12 +277,12 @@ class _Trial(NamedTuple):
     """How a trial plan does on the newest transactions, which were held out when it was made.
 
     The fields that end in ``_unmoved`` have the same measurements for the case that no account moves.
-    ``crosses`` says for each transaction whether it spans several blocks. ``load`` counts the accesses to
+    ``km1`` counts the blocks that each transaction touches beyond its first. ``load`` counts the accesses to
     each block, and ``shifted`` the accesses that the moves send to another block.
     """
 
-    crosses: np.ndarray
-    crosses_unmoved: np.ndarray
+    km1: Ints
+    km1_unmoved: Ints
     has_unseen: np.ndarray
     load: Ints
     load_unmoved: Ints
@@ -297,22 +302,18 @@ class _Trial(NamedTuple):
         has_unseen = held_out.crosses(is_seen) | ~is_seen[held_out.accounts[held_out.start[:-1]]]
         blocks, blocks_unmoved = target[held_out.accounts], owners[held_out.accounts]
         return cls(
-            held_out.crosses(target),
-            held_out.crosses(owners),
+            held_out.km1(target),
+            held_out.km1(owners),
             has_unseen,
             np.bincount(blocks, minlength=options.k),
             np.bincount(blocks_unmoved, minlength=options.k),
             int(np.count_nonzero(blocks != blocks_unmoved)),
         )
 
-    def lowers_share(self) -> bool:
-        """Whether the moves lower the share across by more than chance.
-
-        This is a sign test: useless moves would make as many transactions cross as they save.
-        """
-        saved = int(self.crosses_unmoved.sum()) - int(self.crosses.sum())
-        changed = np.count_nonzero(self.crosses != self.crosses_unmoved)
-        return saved > STANDARD_ERRORS_MIN * math.sqrt(changed)
+    def lowers_km1(self) -> bool:
+        """Whether the moves lower km1 by more than chance: useless ones would add as much as they save."""
+        saved = self.km1_unmoved - self.km1
+        return bool(saved.sum() > STANDARD_ERRORS_MIN * math.sqrt(saved @ saved))
 
     def evens_load(self, slack: float) -> bool:
         """Whether the busiest cluster is overloaded, and the trial's moves relieve it by more than chance.
@@ -326,11 +327,11 @@ class _Trial(NamedTuple):
         return bool(is_overloaded and relief > STANDARD_ERRORS_MIN * chance)
 
     def prediction(self, moves: int, price: float, misses: Sequence[float]) -> Prediction:
-        count = len(self.crosses)
+        count = len(self.km1)
         if not count:
             return Prediction(0.0, 0.0, 100.0, 0.0, 0.0, 0.0, 0, None)
-        crosses, load = (self.crosses, self.load) if moves else (self.crosses_unmoved, self.load_unmoved)
-        share, unmoved = 100 * float(crosses.mean()), 100 * float(self.crosses_unmoved.mean())
+        crosses, load = (self.km1 > 0, self.load) if moves else (self.km1_unmoved > 0, self.load_unmoved)
+        share, unmoved = 100 * float(crosses.mean()), 100 * float(np.mean(self.km1_unmoved > 0))
         points = margin(crosses, misses)
         return Prediction(
             round(share, 2),

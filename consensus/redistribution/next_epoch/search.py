@@ -1,4 +1,4 @@
-"""Finds a placement with a low *cost*: the weight across blocks, the price of the moves, and any overload.
+"""Finds a placement with a low *cost*: km1, the price of the moves, and any overload.
 
 The search is multilevel. Its refinement moves many vertices in each round, which suits NumPy: every vertex
 proposes its best move, and keeps it if it still gains after the better proposals of its neighbours. Blocks
@@ -9,24 +9,29 @@ though their transactions load the hub's block wherever they are.
 """
 
 from collections import deque
+from itertools import accumulate
 from typing import Final, NamedTuple
 
 import numpy as np
 
 from consensus.redistribution.next_epoch.forecast import Floats
-from consensus.redistribution.partitioner.groups import SWEEPS, Ties, coarsen
+from consensus.redistribution.partitioner.division import FLAT, Division
+from consensus.redistribution.partitioner.groups import SWEEPS, coarsen, ties_of
+from consensus.redistribution.partitioner.nets import Nets
+from consensus.redistribution.partitioner.packing import sums
 from consensus.redistribution.partitioner.traffic import Ints
 
+METHOD: Final = "forecast + FM"
 STALL_ROUNDS: Final = 8
 """A refinement ends after this many rounds without progress."""
 PROGRESS_MIN: Final = 0.001
 SETBACK: Final = 0.25
 """A vertex may propose a move that makes the placement slightly worse, since its neighbours may follow it.
 
-The loss may be up to this share of the weight of its edges within its present block.
+The loss may be up to this share of the worth of its present block.
 """
 WORK: Final = 300_000
-"""Limits how often a search starts again from scratch: this number divided by the graph's edges.
+"""Limits how often a search starts again from scratch: this number divided by the number of pins.
 
 A large graph thus gets fewer searches, but always at least one.
 """
@@ -49,7 +54,7 @@ ROUGH: Final = Effort(restarts=1, coarse_starts=1, sweeps=10)
 
 
 class Problem(NamedTuple):
-    """The input of a search: a graph of n vertices (accounts) to distribute over k blocks (clusters).
+    """The input of a search: a hypergraph of n vertices (accounts) to distribute over k blocks (clusters).
 
     Attributes:
         pull: shape (n, k): the reward for having a vertex in a block. A reward for its current block makes
@@ -58,51 +63,47 @@ class Problem(NamedTuple):
         room: shape (k, c): how much each block has of each resource. Each unit beyond that costs 1.
     """
 
-    ties: Ties
+    nets: Nets
     pull: Floats
     weight: Floats
     room: Floats
 
     def used(self, part: Ints) -> Floats:
-        return np.array([np.bincount(part, column, len(self.room)) for column in self.weight.T]).T
+        return sums(part, self.weight, len(self.room))
 
     def cost(self, part: Ints) -> float:
         overload = np.maximum(self.used(part) - self.room, 0).sum()
-        return float(self.ties.cut(part) - self.pull[np.arange(len(part)), part].sum() + overload)
+        return float(self.nets.km1(part) - self.pull[np.arange(len(part)), part].sum() + overload)
 
     def worth(self, part: Ints) -> Floats:
-        """For each vertex and block, how much is gained by having the vertex in that block.
+        """The worth of each block to each vertex (see :mod:`.nets`), plus the reward in ``pull``."""
+        return self.pull + self.nets.worth(part, len(self.room))
 
-        That is the weight of the vertex's edges into the block, plus the reward in ``pull``. The gain of a
-        move is the value for the new block minus the value for the old one.
-        """
-        cells = self.ties.tails * len(self.room) + part[self.ties.heads]
-        return self.pull + np.bincount(cells, self.ties.weights, self.pull.size).reshape(self.pull.shape)
-
-    def contracted(self, onto: Ints, ties: Ties) -> Problem:
-        return Problem(ties, _summed(self.pull, onto), _summed(self.weight, onto), self.room)
+    def contracted(self, onto: Ints) -> Problem:
+        return Problem(
+            self.nets.contracted(onto), sums(onto, self.pull, 0), sums(onto, self.weight, 0), self.room
+        )
 
 
-def search(problem: Problem, current: Ints, rng: np.random.Generator, effort: Effort = THOROUGH) -> Ints:
-    """Find the partition with the lowest cost.
-
-    One candidate is ``current``, refined. The others come from multilevel searches, which place whole groups
-    of vertices and then refine the result.
-    """
-    results = [refine(problem, current)]
-    for _ in range(min(max(WORK // max(len(problem.ties.tails), 1), 1), effort.restarts)):
-        levels = coarsen(problem.ties, rng, effort.sweeps)
-        problems = [problem]
-        for onto, ties in levels:
-            problems.append(problems[-1].contracted(onto, ties))
-        coarsest = problems.pop()
+def search(problem: Problem, current: Ints, rng: np.random.Generator, effort: Effort) -> list[Division]:
+    """Return ``current``, refined, and the best of some multilevel searches, the cheaper one first."""
+    flat, ties, results = Division(FLAT).then("refine", refine(problem, current)), ties_of(problem.nets), []
+    for _ in range(min(max(WORK // max(len(problem.nets.pins), 1), 1), effort.restarts)):
+        levels = coarsen(ties, rng, effort.sweeps)
+        *finer, coarsest = accumulate(levels, Problem.contracted, initial=problem)
         starts = [coarsest.pull.argmax(axis=1)]
         starts += [_grown(coarsest, rng) for _ in range(effort.coarse_starts)]
-        part = min((refine(coarsest, start) for start in starts), key=coarsest.cost)
-        for onto, _ in reversed(levels):
-            part = refine(problems.pop(), part[onto])
-        results.append(part)
-    return min(results, key=problem.cost)
+        parts = min(
+            ([start, refine(coarsest, start)] for start in starts), key=lambda each: coarsest.cost(each[1])
+        )
+        for onto in reversed(levels):
+            parts.append(refine(finer.pop(), parts[-1][onto]))
+        results.append(Division.by_levels(METHOD, levels, parts))
+
+    def cost(division: Division) -> float:
+        return problem.cost(division.part)
+
+    return sorted((flat, min(results, key=cost)), key=cost)
 
 
 def renumbered(part: Ints, pull: Floats) -> Ints:
@@ -123,7 +124,7 @@ def renumbered(part: Ints, pull: Floats) -> Ints:
 
 def refine(problem: Problem, part: Ints) -> Ints:
     best, best_cost = part, problem.cost(part)
-    progress_min = PROGRESS_MIN * max(problem.ties.cut(part), 1)
+    progress_min = PROGRESS_MIN * max(problem.nets.km1(part), 1)
     may_move, stalled = np.ones(len(part), dtype=np.bool_), 0
     recent: deque[bytes] = deque(maxlen=STALL_ROUNDS)
     while stalled < STALL_ROUNDS:
@@ -150,15 +151,10 @@ def _improved(problem: Problem, part: Ints, may_move: np.ndarray) -> Ints:
     target = worth.argmax(axis=1)
     gain = worth[everyone, target] - at_home
     proposes = may_move & (gain > -SETBACK * (at_home - problem.pull[everyone, part]))
-    edges = np.flatnonzero(proposes[problem.ties.tails] & proposes[problem.ties.heads])
-    tails, heads = problem.ties.tails[edges], problem.ties.heads[edges]
-    goes_first = (gain[heads] > gain[tails]) | ((gain[heads] == gain[tails]) & (heads < tails))
-
-    def advantage(blocks: Ints) -> Ints:
-        return np.asarray(blocks[heads] == target[tails], np.int64) - np.equal(blocks[heads], part[tails])
-
-    change = goes_first * problem.ties.weights[edges] * (advantage(target) - advantage(part))
-    return np.where(proposes & (gain + np.bincount(tails, change, len(part)) > 0), target, part)
+    order = np.flatnonzero(proposes)[np.argsort(-gain[proposes], kind="stable")]
+    here, there = problem.nets.worth_in_turn(order, part, target)
+    gain = there - here + problem.pull[everyone, target] - problem.pull[everyone, part]
+    return np.where(proposes & (gain > 0), target, part)
 
 
 def _relieved(problem: Problem, part: Ints) -> Ints:
@@ -209,7 +205,3 @@ def _sums_before(weight: Floats, group: Ints) -> Floats:
     sums = np.empty_like(weight)
     sums[order] = before - before.take(group.searchsorted(group), axis=0)
     return sums
-
-
-def _summed(table: Floats, onto: Ints) -> Floats:
-    return np.column_stack([np.bincount(onto, column) for column in table.T])

@@ -1,29 +1,34 @@
 """Decides whether a plan uses the partitioner's result, or simply keeps each group of partners together.
 
 All three planners use this module. They search only among the *busy* accounts, which have traffic in the
-window. A *group* is a set of accounts that trade among themselves, a *tie* joins two accounts of one
-transaction, and a *block* stands for a cluster.
+window. A *group* is a set of accounts that trade among themselves, and a *block* stands for a cluster.
 
 A search overfits its window. It splits a group to even out loads that differ only by chance, or moves a group
 away from where most of its members are because of a few chance ties. So whole groups are preferred. The
 search wins only if it keeps the limits better, or if its cost is lower by more than chance explains.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Final, NamedTuple
 
 import numpy as np
-import numpy.typing as npt
 
-from consensus.redistribution.partitioner.groups import Ties, find_groups, joined_pieces, ties_of
+from consensus.redistribution.partitioner.division import FROM_TRIAL, V_CYCLE, Division, Step
+from consensus.redistribution.partitioner.groups import find_groups
 from consensus.redistribution.partitioner.idle import Mask, Room
 from consensus.redistribution.partitioner.load_slack import LOAD_WEIGHT, LoadSlack
 from consensus.redistribution.partitioner.move_list import group_by_group
+from consensus.redistribution.partitioner.nets import Nets
 from consensus.redistribution.partitioner.packing import Floats, Packing, sums
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
 
+WHOLE_GROUPS: Final = "whole groups"
+BY_LIMITS: Final = "It keeps the limits on accounts and load better."
+BY_COST: Final = "Of the results that keep the limits best, it costs least in cut nets and moves."
+BY_COST_WITH_LOAD: Final = "It costs least in cut nets, moves and uneven load together."
+BY_CHANCE: Final = "The search costs less only by what chance explains, which would not last on new traffic."
 GROUPED_MAX: Final = 50_000
 """The most accounts with traffic among which the planner looks for groups of trading partners.
 
@@ -48,20 +53,38 @@ the extra cost of an account in each block, counted in moves.
 """
 
 
+class Contest(NamedTuple):
+    """The results that were compared on the traffic of ``busy``, the winner first, and why it won."""
+
+    busy: Busy
+    candidates: Sequence[Division]
+    why: str
+    is_of_trial: bool = False
+
+
 class Placed(NamedTuple):
-    """The cluster of each account that has traffic (``part``), and how that assignment was chosen.
+    """The clusters of ``accounts``, which are those with traffic, and how they were chosen.
 
     Attributes:
+        contest: the last one that led to this result, which may be the trial's; None if there was none.
         slack: the imbalance of load that was allowed.
-        is_grouped: true if groups of partners were kept whole, and the search's result was not used.
         forgone_points: by how many percentage points the search's result had a lower share across on the
             window, if it was not used.
     """
 
-    part: Ints
+    accounts: Ints
+    division: Division
+    contest: Contest | None
     slack: float
-    is_grouped: bool
     forgone_points: float = 0.0
+
+    @property
+    def part(self) -> Ints:
+        return self.division.part
+
+    @property
+    def is_grouped(self) -> bool:
+        return self.division.method == WHOLE_GROUPS
 
 
 @dataclass(frozen=True)
@@ -71,7 +94,7 @@ class Busy:
     Attributes:
         is_fixed: flags the vertices that must not move.
         price: how many cross-cluster transactions a move must save to be worth making.
-        expected: a forecast of who trades with whom, and of the loads. If it is None, ``window`` is used.
+        expected: a forecast of the nets, and of the loads. If it is None, ``window`` is used.
     """
 
     window: Sample
@@ -80,7 +103,7 @@ class Busy:
     is_fixed: Mask
     slack: LoadSlack
     price: float
-    expected: tuple[Ties, Floats] | None = None
+    expected: tuple[Nets, Floats] | None = None
 
     @classmethod
     def of(cls, window: Sample, room: Room, slack: LoadSlack, price: float) -> Busy:
@@ -99,8 +122,8 @@ class Busy:
         return self.room.current[self.accounts]
 
     @cached_property
-    def ties(self) -> Ties:
-        return self.expected[0] if self.expected else ties_of(self.window, self.accounts)
+    def nets(self) -> Nets:
+        return self.expected[0] if self.expected else Nets.of(self.window).among(self.accounts)
 
     @cached_property
     def load(self) -> Floats:
@@ -109,7 +132,7 @@ class Busy:
 
     @cached_property
     def _degrees(self) -> Floats:
-        return self._transactions(np.bincount(self.ties.tails, self.ties.weights, len(self.accounts)))
+        return self._per_weight * self.nets.degrees()
 
     @cached_property
     def groups(self) -> Ints | None:
@@ -121,8 +144,7 @@ class Busy:
             return None
         if (groups := find_groups(self.window)[self.accounts]).max() < 0:
             return None
-        labels = np.unique(np.where(groups < 0, -1 - np.arange(len(groups)), groups), return_inverse=True)[1]
-        return joined_pieces(ties_of(self.window, self.accounts) if self.expected else self.ties, labels)
+        return _with_singles(groups, groups < 0)
 
     def target(self, part: Ints | Ids) -> Ids:
         """Extend ``part``, the new clusters of the accounts with traffic, to all accounts of the bank.
@@ -135,29 +157,39 @@ class Busy:
 
     def placed(
         self,
-        search: Callable[[], Ints],
+        search: Callable[[], Sequence[Division]],
         refine: Refine,
         *,
-        flat_only: bool = False,
+        search_only: bool = False,
         tried: Placed | None = None,
     ) -> Placed:
-        """Choose between the result of ``search`` and a placement that keeps each group of partners whole.
+        """Choose between the results of ``search``, best first, and a placement that keeps each group whole.
 
         ``tried`` is what this method chose for the trial plan. If it kept the groups whole then, it does so
         again without calling ``search``, unless that now leaves the load much less even.
         """
-        if flat_only or self.groups is None:
-            return self._priced(Placed(search(), self.slack.aimed, is_grouped=False), refine)
-        found = None if tried and tried.is_grouped else search()
+        earlier = tried.contest._replace(is_of_trial=True) if tried and tried.contest else None
+        if search_only or self.groups is None:
+            found = search()
+            is_continued = tried is not None and found[0].method in (V_CYCLE, FROM_TRIAL)
+            contest = Contest(self, found, BY_COST) if len(found) > 1 else None
+            placed = Placed(self.accounts, found[0], earlier if is_continued else contest, self.slack.aimed)
+            return self._priced(placed, refine)
+        found = () if tried and tried.is_grouped else search()
         whole = self._whole_groups(self.groups, refine)
-        if found is None:
+        if not found:
             if tried and whole.slack - tried.slack <= self.slack.tolerated - self.slack.aimed:
-                return self._priced(whole, refine)
+                return self._priced(whole._replace(contest=earlier), refine)
             found = search()  # far less even than in the trial, so some groups were taken for one
-        if self._beats_whole_groups(found, whole, self.groups):
-            return self._priced(Placed(found, self.slack.aimed, is_grouped=False), refine)
-        shares = [self.window.cross_shard_pct(self.target(part)) for part in (whole.part, found)]
-        return self._priced(whole._replace(forgone_points=max(shares[0] - shares[1], 0.0)), refine)
+        is_beaten, why = self._beats_whole_groups(found[0].part, whole, self.groups)
+        if is_beaten:
+            contest = Contest(self, (*found, whole.division), why)
+            return self._priced(Placed(self.accounts, found[0], contest, self.slack.aimed), refine)
+        shares = [self.window.cross_shard_pct(self.target(each.part)) for each in (whole, found[0])]
+        contest = Contest(self, (whole.division, *found), why)
+        return self._priced(
+            whole._replace(contest=contest, forgone_points=max(shares[0] - shares[1], 0.0)), refine
+        )
 
     def within_budget(self, target: Ids, shortened: Ids) -> Ids:
         """Choose the cheaper of two ways to cut the placement ``target`` down to the budget of moves.
@@ -194,7 +226,9 @@ class Busy:
         if not is_full.any():
             return placed
         part = refine(placed.part, placed.slack, is_full.astype(np.float64))
-        return placed._replace(part=part) if self._cost(part) < self._cost(placed.part) else placed
+        if self._cost(part) >= self._cost(placed.part):
+            return placed
+        return placed._replace(division=placed.division.then("refine", part))
 
     def _whole_groups(self, groups: Ints, refine: Refine) -> Placed:
         """Assign each group of partners as a whole to one cluster (*block*), and refine that placement.
@@ -202,7 +236,7 @@ class Busy:
         The refinement may split a group to meet the limit on load only if the user has set that limit.
         """
         k, count = self.room.k, int(groups.max()) + 1
-        # A fixed account that is left behind by its group loses its ties.
+        # A fixed account that is left behind by its group loses its partners.
         staying = np.where(self.is_fixed, self._degrees / max(self.price, 0.1), 1)
         weight = np.column_stack((np.ones(len(groups)), self.load))
         fixed = sums(self.homes, weight * self.is_fixed[:, None], k)
@@ -216,39 +250,44 @@ class Busy:
         # One access more than the groups need, lest rounding tear one.
         needed = (np.bincount(part, self.load).max() + 1) * k / self.load.sum() - 1
         slack = self.slack.aimed if self.slack.is_set else max(float(needed), self.slack.aimed)
-        return Placed(refine(part, slack, None), slack, is_grouped=True)
+        steps = Step("contract", 1, _with_singles(groups, self.is_fixed)), Step("place", 1, part)
+        division = Division(WHOLE_GROUPS, steps).then("refine", refine(part, slack, None))
+        return Placed(self.accounts, division, None, slack)
 
-    def _beats_whole_groups(self, found: Ints, whole: Placed, groups: Ints) -> bool:
+    def _beats_whole_groups(self, found: Ints, whole: Placed, groups: Ints) -> tuple[bool, str]:
+        """Whether ``found``, the result of the search, is the better one, and why the better one is."""
         slack = max(whole.slack, self.slack.tolerated)
         found_excess, whole_excess = self._excess(found, slack), self._excess(whole.part, slack)
         if found_excess != whole_excess:
-            return found_excess < whole_excess
-        saved = self._transactions(self.ties.cut(whole.part) - self.ties.cut(found))
+            return found_excess < whole_excess, BY_LIMITS
+        saved = self._km1(whole.part) - self._km1(found)
         # To relieve a block, a search saves moves by taking the groups that were busiest by chance.
         load_error = min(np.sqrt((groups.max() + 1) / self.window.count), LOAD_ERROR_MAX)
         more_moves = self._moves(found) - (1 - load_error) * self._moves(whole.part)
-        tails, heads, weights, _ = self.ties
-        outward = self._transactions(np.bincount(groups[tails], weights * (groups[tails] != groups[heads])))
+        outward = self._per_weight * self.nets.contracted(groups).degrees()
         by_chance = CHANCE_GAIN * np.sqrt(outward).sum() if more_moves >= 0 else 0.0
         if (relief := self._load_cost(whole.part) - self._load_cost(found)) > 0:
-            # The search tears a group where the window happens to have few ties. Later traffic has more.
+            # The search tears a group where the window happens to have few nets. Later traffic has more.
             k = self.room.k
             members = np.bincount(groups * k + found, minlength=k * (groups.max() + 1)).reshape(-1, k)
             by_chance += CHANCE_GAIN * np.sqrt(self._degrees[found != members.argmax(axis=1)[groups]]).sum()
-        return bool(saved + relief - by_chance > self.price * more_moves)
+        if saved + relief - by_chance > self.price * more_moves:
+            return True, BY_COST_WITH_LOAD
+        return False, BY_CHANCE if self._cost(found) < self._cost(whole.part) else BY_COST_WITH_LOAD
 
-    def _transactions(self, weight: npt.ArrayLike) -> Floats:
-        """Convert a weight of edges in the graph ``ties`` to the number of transactions it stands for."""
-        pairs = len(self.window.accounts) - self.window.count
-        return np.asarray(weight, np.float64) * (2 * pairs / max(int(self.ties.weights.sum()), 1))
+    @cached_property
+    def _per_weight(self) -> float:
+        """The number of the window's transactions for which a unit of weight in ``nets`` stands."""
+        return (len(self.window.accounts) - self.window.count) / max(self.nets.km1_max(), 1)
+
+    def _km1(self, part: Ints) -> float:
+        if self.expected:
+            return self._per_weight * self.nets.km1(part)
+        return float(self.window.km1(self.target(part)).sum())
 
     def _cost(self, part: Ints) -> float:
-        """The cost of ``part``, in units of one transaction across blocks.
-
-        It is the sum of the transactions that cross, the price of the moves, and a penalty for uneven load.
-        """
-        crossing = float(self._transactions(self.ties.cut(part)))
-        return crossing + self.price * self._moves(part) + self._load_cost(part)
+        """The sum of km1, the price of the moves, and a penalty for uneven load, in transactions."""
+        return self._km1(part) + self.price * self._moves(part) + self._load_cost(part)
 
     def _load_cost(self, part: Ints) -> float:
         return 0.0 if self.slack.is_set else LOAD_WEIGHT * self.window.count * self._overload(part)
@@ -274,3 +313,8 @@ class Busy:
         used = sums(part, np.column_stack((np.ones(len(part)), self.load)), self.room.k)
         excess = np.maximum(used - np.ceil(self.limits(slack)), 0)
         return tuple(excess.sum(axis=0).round().tolist())
+
+
+def _with_singles(groups: Ints, is_single: Mask) -> Ints:
+    """Number ``groups`` from 0 without gaps, and give each vertex that ``is_single`` flags its own."""
+    return np.unique(np.where(is_single, -1 - np.arange(len(groups)), groups), return_inverse=True)[1]

@@ -1,17 +1,24 @@
 """Finds the groups of accounts that trade among themselves, by label propagation. It needs only NumPy.
 
-Each vertex (account) has a label. It repeatedly takes the label of the neighbours with which it shares the
-most edge weight. The weight that chance would give is subtracted first, so that no label spreads over the
+Two accounts are *tied* by the transactions that they share. As in hypergraph coarsening, a net of n pins
+ties each to each other with 1 / (n - 1) of its weight. Ties only suggest groups: what a placement costs is
+measured on the nets.
+
+Each vertex (account) has a label. It repeatedly takes the label of the neighbours to which it has the
+strongest ties. The weight that chance would give is subtracted first, so that no label spreads over the
 whole graph.
 
 With sparse traffic, one group ends up with several labels. So the vertices with the same label are merged,
 and the method is repeated on that smaller graph.
 """
 
+from dataclasses import replace
 from typing import Final, NamedTuple
 
 import numpy as np
 
+from consensus.redistribution.partitioner.nets import Nets
+from consensus.redistribution.partitioner.packing import Floats
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
 
 SWEEPS: Final = 24
@@ -27,14 +34,18 @@ COHESION: Final = 0.4
 It joins only if the weight of the edges between the two exceeds this share of the weight inside it.
 """
 JOINING_ERRORS: Final = 3.0
+JOINING_SHARE: Final = 0.25
+"""A group joins another only if this share of its outward ties goes there."""
 SHRINK_MIN: Final = 0.02
 HELD_OUT_SHARE: Final = 0.1
 INSIDE_MIN: Final = 0.25
 """The threshold above which the groups that were found count as real, and not as noise.
 
-It is tested on transactions that were not used to find the groups. The share of these that stay inside a
-group must exceed the share for random pairs of accounts by more than this.
+It is tested on transactions that were not used to find the groups. On average, one of them must touch fewer
+groups than a transaction among random accounts, by more than this.
 """
+TIES_PER_PIN: Final = 4
+"""A larger net ties a pin to only about this many random others, since all its pairs would be too many."""
 
 
 class Ties(NamedTuple):
@@ -42,8 +53,8 @@ class Ties(NamedTuple):
 
     tails: Ints
     heads: Ints
-    weights: Ints
-    inner: Ints
+    weights: Floats
+    inner: Floats
     """For each vertex that was merged from several, the total weight of the edges between those; else 0."""
 
     @property
@@ -53,11 +64,8 @@ class Ties(NamedTuple):
     def contracted(self, onto: Ints) -> Ties:
         """The smaller graph that results if each vertex v is merged into the vertex ``onto[v]``."""
         once = self.tails < self.heads
-        inner = np.bincount(onto, self.inner).astype(np.int64)
+        inner = np.bincount(onto, self.inner).astype(np.float64)
         return _ties(onto[self.tails[once]], onto[self.heads[once]], self.weights[once], inner)
-
-    def cut(self, part: Ints) -> int:
-        return int(self.weights @ (part[self.tails] != part[self.heads])) // 2
 
 
 def pairs_of(sample: Sample) -> tuple[Ints, Ints]:
@@ -71,20 +79,23 @@ def pairs_of(sample: Sample) -> tuple[Ints, Ints]:
     return firsts.astype(np.intp), sample.accounts[is_other].astype(np.intp)
 
 
-def ties_of(sample: Sample, vertices: Ints) -> Ties:
-    """Build the graph of who trades with whom in ``sample``. Its vertex i is the account ``vertices[i]``."""
-    index = np.zeros(sample.vertices, dtype=np.int64)
-    index[vertices] = np.arange(len(vertices))
-    firsts, others = pairs_of(sample)
-    return _ties(index[firsts], index[others], np.ones_like(firsts), np.zeros(len(vertices), dtype=np.int64))
+def ties_of(nets: Nets) -> Ties:
+    rng, rounds = np.random.default_rng(0), [(nets.pins[:0], nets.pins[:0], np.zeros(0))]
+    for places, others in nets.pairings():
+        partners = nets.sizes[nets.net_of[places]] - 1
+        is_tied = (places < others) & (partners * rng.random(len(places)) < TIES_PER_PIN)
+        rating = nets.weights[nets.net_of[places]] / np.minimum(partners, TIES_PER_PIN)
+        rounds.append((nets.pins[places[is_tied]], nets.pins[others[is_tied]], rating[is_tied]))
+    firsts, seconds, ratings = map(np.concatenate, zip(*rounds, strict=True))
+    return _ties(firsts, seconds, ratings, np.zeros(nets.vertices))
 
 
-def _ties(firsts: Ints, others: Ints, weights: Ints, inner: Ints) -> Ties:
+def _ties(firsts: Ints, others: Ints, weights: Floats, inner: Floats) -> Ties:
     size, is_loop = len(inner), firsts == others
-    inner = inner + np.bincount(firsts[is_loop], weights[is_loop], size).astype(np.int64)
+    inner = inner + np.bincount(firsts[is_loop], weights[is_loop], size)
     firsts, others, weights = firsts[~is_loop], others[~is_loop], weights[~is_loop]
     keys, sums = _sums_by_key(np.r_[firsts * size + others, others * size + firsts], np.r_[weights, weights])
-    return Ties(keys // max(size, 1), keys % max(size, 1), sums.astype(np.int64), inner)
+    return Ties(keys // max(size, 1), keys % max(size, 1), sums, inner)
 
 
 def _sums_by_key(keys: Ints, weights: np.ndarray) -> tuple[Ints, np.ndarray]:
@@ -131,25 +142,22 @@ def _propagate(graph: Ties, labels: Ints, rng: np.random.Generator, sweeps: int 
     return np.unique(labels, return_inverse=True)[1]
 
 
-def coarsen(graph: Ties, rng: np.random.Generator, sweeps: int = SWEEPS) -> list[tuple[Ints, Ties]]:
-    """Merge the vertices of ``graph`` repeatedly, and return the coarser levels, finest first.
-
-    Each level is a pair: the new vertex of each vertex of the previous level, and the new graph.
-    """
-    levels: list[tuple[Ints, Ties]] = []
+def coarsen(graph: Ties, rng: np.random.Generator, sweeps: int = SWEEPS) -> list[Ints]:
+    """Merge the vertices of ``graph`` repeatedly. Each item has the new vertex of each vertex before it."""
+    levels: list[Ints] = []
     while len(graph.tails):
         onto = _propagate(graph, np.arange(graph.vertices), rng, sweeps)
         if onto.max() + 1 > (1 - SHRINK_MIN) * graph.vertices:
             break
         graph = graph.contracted(onto)
-        levels.append((onto, graph))
+        levels.append(onto)
     return levels
 
 
-def labels_of(vertices: int, levels: list[tuple[Ints, Ties]]) -> Ints:
+def labels_of(vertices: int, levels: list[Ints]) -> Ints:
     """For each vertex of the finest graph, its vertex in the coarsest."""
     labels = np.arange(vertices)
-    for onto, _ in levels:
+    for onto in levels:
         labels = onto[labels]
     return labels
 
@@ -161,23 +169,25 @@ def find_groups(sample: Sample, seed: int = 0) -> Ints:
     they are tested on transactions that it has not seen. If they fail that test, every account gets -1.
     """
     rng = np.random.default_rng(seed)
-    active = np.flatnonzero(sample.uses())
+    active, vertex_of = np.flatnonzero(sample.uses()), np.cumsum(sample.uses() > 0, dtype=np.int32) - 1
+    traffic = Sample(len(active), sample.start, vertex_of[sample.accounts], sample.reads[active])
     is_held_out = rng.random(sample.count) < HELD_OUT_SHARE
+    found = labels_of(len(active), coarsen(ties_of(Nets.of(traffic.select(~is_held_out))), rng))
+    held_out = Nets.of(traffic.select(is_held_out))
+    by_chance = replace(held_out, pins=rng.permutation(held_out.pins))
+    saved = by_chance.contracted(found).km1_max() - held_out.contracted(found).km1_max()
     labels = np.full(sample.vertices, -1, dtype=np.int64)
-    labels[active] = labels_of(len(active), coarsen(ties_of(sample.select(~is_held_out), active), rng))
-    firsts, others = pairs_of(sample.select(is_held_out))
-    inside = labels[firsts] == labels[others]
-    by_chance = labels[firsts] == labels[rng.permutation(others)]
-    if inside.sum() - by_chance.sum() <= INSIDE_MIN * len(firsts):
-        return np.full(sample.vertices, -1, dtype=np.int64)
-    labels[active] = _propagate(ties_of(sample, active), labels[active], rng, sweeps=6)
+    if saved > INSIDE_MIN * is_held_out.sum():
+        ties = ties_of(Nets.of(traffic))
+        labels[active] = _joined_pieces(ties, _propagate(ties, found, rng, sweeps=6))
     return _by_size(labels)
 
 
 def connected_groups(sample: Sample) -> Ints:
     """Group the accounts of a few transactions by connected component, numbered as by :func:`find_groups`."""
     labels = np.where(sample.uses() > 0, np.arange(sample.vertices), -1)
-    return _by_size(_chained(labels, *pairs_of(sample)))
+    ties = ties_of(Nets.of(sample))
+    return _by_size(_chained(labels, ties.tails, ties.heads))
 
 
 def _chained(labels: Ints, firsts: Ints, others: Ints) -> Ints:
@@ -188,7 +198,7 @@ def _chained(labels: Ints, firsts: Ints, others: Ints) -> Ints:
     return labels
 
 
-def joined_pieces(graph: Ties, labels: Ints) -> Ints:
+def _joined_pieces(graph: Ties, labels: Ints) -> Ints:
     """Join each group to the group that it trades with most, if they trade more than chance explains.
 
     Thin traffic leaves some groups in pieces, and this puts them together again.
@@ -202,7 +212,7 @@ def joined_pieces(graph: Ties, labels: Ints) -> Ints:
     surplus = weights - 2 * chance - JOINING_ERRORS * np.sqrt(chance) - 1
     greatest = np.zeros(len(inner))
     np.maximum.at(greatest, tails, surplus)
-    joins = (surplus > 0) & (surplus == greatest[tails])
+    joins = (surplus > 0) & (surplus == greatest[tails]) & (weights >= JOINING_SHARE * ends[0])
     return np.unique(_chained(np.arange(len(inner)), tails[joins], heads[joins]), return_inverse=True)[1][
         labels
     ]

@@ -19,6 +19,7 @@ from typing import Final
 import numpy as np
 
 from consensus.redistribution.partitioner.compiled import Ids, Ints, compiled
+from consensus.redistribution.partitioner.traffic import Sample
 
 UNSORTED_PINS_MAX: Final = 1 << 20
 """Above this many pins, a hypergraph does not fit in the CPU cache, so its nets are sorted for locality."""
@@ -54,6 +55,12 @@ class Hypergraph:
     @property
     def net_count(self) -> int:
         return len(self.net_start) - 1
+
+
+def hypergraph_of(window: Sample, weight: int = 1) -> Hypergraph:
+    """Build the hypergraph of ``window``, in which each transaction has the ``weight``."""
+    vertex_weight = np.column_stack((np.ones(window.vertices, dtype=np.int64), window.uses() + window.reads))
+    return build(window.start, window.accounts, np.full(window.count, weight), vertex_weight)
 
 
 def build(net_start: Ints, pins: Ids, net_weight: Ints, vertex_weight: Ints) -> Hypergraph:

@@ -10,16 +10,12 @@ from consensus.redistribution.partitioner.compiled import Ids, Ints
 from consensus.redistribution.partitioner.hypergraph import ACCOUNTS, Hypergraph
 
 
-def renumber_blocks(graph: Hypergraph, part: Ids, current: Ids, k: int) -> Ids:
-    """Renumber the blocks of the new partition ``part``, so that it differs least from ``current``.
-
-    Both arrays hold the block of each vertex. The difference is measured in accounts.
-    """
+def block_numbers(graph: Hypergraph, part: Ints, current: Ids, k: int) -> Ids:
+    """New numbers for the blocks of ``part``, with which most accounts stay as in ``current``."""
     # ``overlap[a, b]`` counts the accounts that are in block a of ``part`` and in block b of ``current``.
     overlap = np.zeros((k, k), dtype=np.int64)
     np.add.at(overlap, (part, current), graph.vertex_weight[:, ACCOUNTS])
-    new_number = np.array(assignment(-overlap), dtype=np.int32)  # negated, to maximize the overlap
-    return new_number[part]
+    return np.array(assignment(-overlap), dtype=np.int32)  # negated, to maximize the overlap
 
 
 def assignment(cost: Ints) -> list[int]:

@@ -2,6 +2,7 @@
 
 import numpy as np
 
+from consensus.redistribution.partitioner.nets import Nets
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
 
 
@@ -25,37 +26,12 @@ def explained(sample: Sample, current: Ids, target: Ids, order: Ints) -> Ints:
 
     Each row assumes that the moves before it have been made.
     """
-    turn = np.full(sample.vertices, len(order), dtype=np.int64)
-    turn[order] = np.arange(len(order))
-    lengths = np.diff(sample.start)
-    pins = np.flatnonzero(turn[sample.accounts] < len(order))
-    account, first, length = (
-        sample.accounts[pins],
-        *(np.repeat(x, lengths)[pins] for x in (sample.start[:-1], lengths)),
-    )
-    here, there, is_repeated = np.zeros((3, len(pins)), dtype=np.bool_)
-    for step in range(1, int(length.max(initial=0))):  # visit the other accounts of each pin's transaction
-        other_pins = first + np.mod(pins - first + step, length)
-        other = sample.accounts[other_pins]
-        is_repeated |= (other == account) & (other_pins < pins)
-        block = np.where(turn[other] < turn[account], target[other], current[other])
-        here |= (block == current[account]) & (other != account)
-        there |= block == target[account]
-    here_count, there_count = (
-        np.bincount(account[hit & ~is_repeated], minlength=sample.vertices) for hit in (here, there)
-    )
-    columns = (
-        current,
-        target,
-        there_count - here_count,
-        here_count,
-        there_count,
-        sample.uses() + sample.reads,
-    )
+    here, there = nets_of(sample, order).worth_in_turn(order, current, target)
+    columns = current, target, there - here, here, there, sample.uses() + sample.reads
     return np.column_stack((order, *(column[order] for column in columns)))
 
 
-def km1(sample: Sample, part: Ids) -> int:
-    """The sum, over all transactions, of the number of blocks that each touches beyond its first."""
-    transaction = np.repeat(np.arange(sample.count), np.diff(sample.start))
-    return len(np.unique(transaction * (int(part.max()) + 1) + part[sample.accounts])) - sample.count
+def nets_of(sample: Sample, accounts: Ints) -> Nets:
+    """The nets of ``sample`` that have one of ``accounts``."""
+    has_one = np.logical_or.reduceat(np.isin(sample.accounts, accounts), sample.start[:-1])
+    return Nets.of(sample.select(has_one)).contracted(np.arange(sample.vertices))

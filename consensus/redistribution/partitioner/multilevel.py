@@ -16,6 +16,7 @@ import numpy as np
 
 from consensus.redistribution.partitioner.coarsen import Level, contract, merge_vertices, sum_by_cluster
 from consensus.redistribution.partitioner.compiled import Flags, Ids, Ints, Seeds
+from consensus.redistribution.partitioner.division import MULTILEVEL, V_CYCLE, Division
 from consensus.redistribution.partitioner.gains import UNLIMITED_BUDGET, GraphArrays, Terms, to_graph_arrays
 from consensus.redistribution.partitioner.hypergraph import Hypergraph
 from consensus.redistribution.partitioner.initial import TRIES, Tries, best_of_tries, fixed_blocks
@@ -43,7 +44,7 @@ def multilevel(
     stall: Stall = PATIENT,
     observer: Observer | None = None,
     label: dict[str, Any] | None = None,
-) -> Ids:
+) -> Division:
     """Partition the hypergraph from scratch, or run a V-cycle from ``start``.
 
     Args:
@@ -102,7 +103,7 @@ def multilevel(
                 }
             )  # fmt: skip
     # Go back from the coarsest level to the finest, and refine the partition on each.
-    part = part_by_level[-1]
+    part, parts = part_by_level[-1], []
     for depth in range(len(levels) - 1, -1, -1):
         level_graph: GraphArrays = to_graph_arrays(levels[depth].graph)
         constraints = Terms(
@@ -114,13 +115,16 @@ def multilevel(
         )
         if depth == len(levels) - 1 and start is None:
             part = best_of_tries(level_graph, k, constraints, seeds, fixed_by_level[depth], tries)
+        parts = parts or [part]
         level_label = None if observer is None else {**(label or {}), "level": depth}
         part, _gain, _overload = refine(
             level_graph, part, k, constraints, seeds, stall=stall, observer=observer, label=level_label
         )
+        parts.append(part)
         if depth > 0:
             part = part[levels[depth].onto]
-    return part
+    method = MULTILEVEL if start is None else V_CYCLE
+    return Division.by_levels(method, [level.onto for level in levels[1:]], parts)
 
 
 def _map_to_coarse_level(values: Any, onto: Ids, coarse_size: int) -> Any:

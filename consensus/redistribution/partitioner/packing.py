@@ -24,6 +24,8 @@ EXCESS_PRICE: Final = 1e9
 
 It is so high that an even load comes first.
 """
+STRICTNESS: Final = (100.0, 1.0)
+"""The weights of an excess of accounts and of load. Only the limit on load may yield to whole groups."""
 
 
 class Packing(NamedTuple):
@@ -103,11 +105,11 @@ class Packing(NamedTuple):
         An excess over the room also counts squared, so that it is cheaper to spread it over several blocks.
         """
         excess = np.maximum(used - self.room[blocks], 0) / np.maximum(self.room.mean(axis=0), 1)
-        cost: Floats = EXCESS_PRICE * (excess + excess**2).sum(axis=1)
+        cost: Floats = EXCESS_PRICE * ((excess + excess**2) * STRICTNESS).sum(axis=1)
         return cost + np.maximum(used[:, 0] - self.beside_idle[blocks], 0)
 
 
-def sums(index: Ints | Ids, weight: Floats, size: int) -> Floats:
+def sums(index: Ints | Ids, weight: Floats | Ints, size: int) -> Floats:
     """Row i is the sum of the rows of ``weight`` whose ``index`` is i."""
     return np.column_stack([np.bincount(index, column, size) for column in weight.T]).astype(np.float64)
 

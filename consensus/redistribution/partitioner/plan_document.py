@@ -3,16 +3,17 @@
 ``current`` is always the block of each vertex before the plan.
 """
 
-from dataclasses import asdict, replace
 from itertools import pairwise
 from typing import Any, Final
 
 import numpy as np
 
-from consensus.redistribution.partitioner.compiled import Ids, Ints
-from consensus.redistribution.partitioner.planner import SCALE, Plan
+from consensus.redistribution.partitioner.busy import Contest, Placed
+from consensus.redistribution.partitioner.move_list import nets_of
+from consensus.redistribution.partitioner.nets import Nets
+from consensus.redistribution.partitioner.planner import Plan
 from consensus.redistribution.partitioner.request import Request, sample_of
-from consensus.redistribution.partitioner.window import Window, window
+from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
 
 VERTICES_SHOWN: Final = 1_000
 NETS_SHOWN: Final = 1_500
@@ -26,28 +27,84 @@ PARTNERS_SHOWN: Final = 6
 
 def document(request: Request, made: Plan) -> dict[str, Any]:
     sample, current = sample_of(request)
-    traffic = window(sample.vertices, sample.start, sample.accounts, reads=sample.reads)
+    target, dots = current.copy(), np.array(request.dots, dtype=np.intp)
+    target[[move.account for move in made.moves]] = [move.target for move in made.moves]
     return {
-        **plan_to_dict(made),
-        "scale": SCALE,
-        "snapshot": snapshot(traffic, current, made),
-        "course": cost_curve(traffic, current, request.k, made),
-        "weights": _block_weights(traffic, current, request.k).tolist(),
-        "partners": partners(traffic, current, made),
+        "id": made.id,
+        "status": made.status,
+        "reason": made.reason,
+        "moves": [list(move) for move in made.moves],
+        "before": made.before._asdict(),
+        "predicted": made.predicted._asdict(),
+        "table": [benefit._asdict() for benefit in made.table],
+        "method": made.placed.division.method if made.placed else "",
+        "division": made.placed and division(sample, current, target, made.placed, dots),
+        "snapshot": snapshot(sample, current, made),
+        "course": cost_curve(sample, current, request.k, made),
+        "weights": _block_weights(sample, current, request.k).tolist(),
+        "partners": partners(sample, current, target, made),
     }
 
 
-def plan_to_dict(made: Plan) -> dict[str, Any]:
-    """Convert the plan ``made`` to plain values. Each move becomes a list of the fields of ``Move``."""
-    document = asdict(replace(made, moves=[]))  # it would copy each move, slowly
-    document["moves"] = [list(move) for move in made.moves]
-    document["before"] = made.before._asdict()
-    document["predicted"] = made.predicted._asdict()
-    document["table"] = [benefit._asdict() for benefit in made.table]
-    return document
+def division(seen: Sample, current: Ids, target: Ids, placed: Placed, dots: Ints) -> dict[str, Any]:
+    """Replay the steps that led from ``current`` to ``target``, and count each on the window ``seen``.
+
+    The site's schema ``Division`` describes the result.
+    """
+    everyone, steps = np.arange(seen.vertices), []
+    part, vertices_of = current, {0: everyone}
+    for kind, level, values in placed.division.steps:
+        widened = np.full(seen.vertices, -1) if kind == "contract" else current.copy()
+        widened[placed.accounts] = values
+        if kind == "contract":
+            vertices_of[level] = np.where(widened < 0, -1 - everyone, widened)
+            nets = int(seen.crosses(vertices_of[level]).sum())
+            fields = {"vertices": int(values.max()) + 1, "nets": nets, "onto": widened[dots].tolist()}
+        else:
+            fields, part = _moved(seen, part, widened, vertices_of[level], dots), widened
+        steps.append({"kind": kind, "level": level, **fields})
+    if (part != target).any():
+        steps.append({"kind": "settle", "level": 0, **_moved(seen, part, target, everyone, dots)})
+    contest = placed.contest
+    return {
+        "method": placed.division.method,
+        "transactions": seen.count,
+        "accounts": len(placed.accounts),
+        **_cut(seen, current),
+        "steps": steps,
+        "candidates": _candidates(contest) if contest else [],
+        "compared_on": "trial" if contest and contest.is_of_trial else "window",
+        "why": contest.why if contest else "",
+    }
 
 
-def cost_curve(seen: Window, current: Ids, k: int, made: Plan) -> list[list[float]]:
+def _cut(seen: Sample, part: Ids | Ints) -> dict[str, Any]:
+    km1 = seen.km1(part)
+    return {"cut_pct": round(100 * float(np.mean(km1 > 0)), 2), "km1": int(km1.sum())}
+
+
+def _moved(
+    seen: Sample, before: Ids | Ints, after: Ids | Ints, vertex_of: Ints, dots: Ints
+) -> dict[str, Any]:
+    moves = np.column_stack((np.arange(len(dots)), after[dots]))[before[dots] != after[dots]]
+    return {"moved": len(np.unique(vertex_of[before != after])), "moves": moves.tolist(), **_cut(seen, after)}
+
+
+def _candidates(contest: Contest) -> list[dict[str, Any]]:
+    window, room = contest.busy.window, contest.busy.room
+    targets = [contest.busy.target(candidate.part) for candidate in contest.candidates]
+    return [
+        {
+            "method": candidate.method,
+            **_cut(window, target),
+            "moves": room.moves(target),
+            "load_imbalance_pct": window.figures(target, room.k)["load_imbalance_pct"],
+        }
+        for candidate, target in zip(contest.candidates, targets, strict=True)
+    ]
+
+
+def cost_curve(seen: Sample, current: Ids, k: int, made: Plan) -> list[list[float]]:
     """Measure how cost and balance change as the moves of the plan ``made`` are carried out.
 
     Each row is (number of moves done, km1, load imbalance, account imbalance), measured on the window
@@ -61,10 +118,7 @@ def cost_curve(seen: Window, current: Ids, k: int, made: Plan) -> list[list[floa
     moves = np.array(made.moves, dtype=np.int64)
     weights = _block_weights(seen, current, k)
     block_loads, block_accounts = weights  # views, so that updating them updates ``weights``
-    # The first row of the plan's table has the km1 after some moves. Add what these moves saved, to get the
-    # initial km1.
-    first_benefit = made.table[0]
-    km1 = first_benefit.km1 + sum(move.saved for move in made.moves[: first_benefit.moves])
+    km1 = int(seen.km1(current).sum())
     rows: list[list[float]] = []
     moves_done = 0
     for move_count in np.unique(np.linspace(0, len(moves), CURVE_POINTS + 1).astype(int)).tolist():
@@ -78,40 +132,33 @@ def cost_curve(seen: Window, current: Ids, k: int, made: Plan) -> list[list[floa
     return rows
 
 
-def _block_weights(traffic: Window, part: Ids, k: int) -> Any:
+def _block_weights(seen: Sample, part: Ids, k: int) -> Any:
     """Load and number of accounts of each block, shape (2, k)."""
-    load = np.bincount(traffic.accounts, minlength=traffic.vertices) + traffic.reads
-    return np.stack([np.bincount(part, load, k), np.bincount(part, minlength=k)])
+    return np.array([seen.load(part, k), np.bincount(part, minlength=k)], dtype=np.float64)
 
 
-def partners(seen: Window, current: Ids, made: Plan) -> list[list[list[int]]]:
+def partners(seen: Sample, current: Ids, target: Ids, made: Plan) -> list[list[list[int]]]:
     """List the main trading partners, in the window ``seen``, of each account that the plan ``made`` moves.
 
     Only the first :data:`EXPLAINED_MAX` moves are covered. Each gets at most :data:`PARTNERS_SHOWN` rows of
     (partner's vertex, number of shared transactions, partner's block at the time of the move).
     """
-    if not made.moves:
-        return []
-    movers, _, targets = np.array([move[:3] for move in made.moves[:EXPLAINED_MAX]]).T
-    turn_of, moved = np.full(seen.vertices, len(movers)), current.copy()
-    turn_of[movers], moved[movers] = np.arange(len(movers)), targets
-    # Pair each pin of a moving account with all pins of its net.
-    pins = np.flatnonzero(turn_of[seen.accounts] < len(movers))
-    nets = np.searchsorted(seen.start, pins, side="right") - 1
-    lengths = np.diff(seen.start)[nets]
-    other_pins = np.arange(lengths.sum()) + np.repeat(seen.start[nets] + lengths - lengths.cumsum(), lengths)
-    account, partner = np.repeat(seen.accounts[pins], lengths), seen.accounts[other_pins]
-    is_other = account != partner
-    keys, pair = np.unique((turn_of[account] * seen.vertices + partner)[is_other], return_inverse=True)
-    shared = np.bincount(pair, np.repeat(seen.weight[nets], lengths)[is_other]).astype(np.int64)
+    movers = np.array([move.account for move in made.moves[:EXPLAINED_MAX]], dtype=np.intp)
+    nets, turn_of = nets_of(seen, movers), np.full(seen.vertices, len(movers))
+    turn_of[movers] = np.arange(len(movers))
+    places, others = np.concatenate([np.zeros((2, 0), dtype=np.intp), *nets.pairings()], axis=1)
+    keys, pair = np.unique(
+        turn_of[nets.pins[places]] * seen.vertices + nets.pins[others], return_inverse=True
+    )
+    shared = np.bincount(pair, nets.weights[nets.net_of[places]]).astype(np.int64)
     turn, partner = np.divmod(keys, seen.vertices)
-    block = np.where(turn_of[partner] < turn, moved[partner], current[partner])
+    block = np.where(turn_of[partner] < turn, target[partner], current[partner])
     rows = np.column_stack((partner, shared, block))[np.lexsort((-shared, turn))]
     starts = np.searchsorted(turn, np.arange(len(movers) + 1)).tolist()
     return [rows[start:end][:PARTNERS_SHOWN].tolist() for start, end in pairwise(starts)]
 
 
-def snapshot(seen: Window, current: Ids, made: Plan) -> dict[str, Any]:
+def snapshot(seen: Sample, current: Ids, made: Plan) -> dict[str, Any]:
     """Select the part of the window ``seen`` that the site draws for the plan ``made``.
 
     Accounts that move are selected first, then the busiest of the other accounts. The result has these keys:
@@ -121,35 +168,19 @@ def snapshot(seen: Window, current: Ids, made: Plan) -> dict[str, Any]:
       is the net's weight (its number of transactions), followed by its indexes into ``vertices``.
     * ``vertices_total`` and ``nets_total``: the totals for the whole window.
     """
-    load = np.bincount(seen.accounts, minlength=seen.vertices) + seen.reads
+    load = seen.uses() + seen.reads
     priority = load.astype(np.float64)
     moving_accounts = [move.account for move in made.moves[: VERTICES_SHOWN // 2]]
     priority[moving_accounts] += float(load.max(initial=0)) + 1.0  # above every account that stays
     drawn_vertices = np.argsort(-priority, kind="stable")[:VERTICES_SHOWN]
     drawn_vertices = drawn_vertices[priority[drawn_vertices] > 0]
-    index_by_vertex = np.full(seen.vertices, -1, dtype=np.int64)
-    index_by_vertex[drawn_vertices] = np.arange(len(drawn_vertices))
-    weight_by_net: dict[tuple[int, ...], int] = {}
-    pin_indexes = index_by_vertex[seen.accounts]
-    for net in np.flatnonzero(_has_two_drawn_pins(seen.start, pin_indexes)):
-        net_indexes = pin_indexes[seen.start[net] : seen.start[net + 1]]
-        drawn_pins = tuple(sorted({int(index) for index in net_indexes if index >= 0}))
-        if len(drawn_pins) > 1:
-            weight_by_net[drawn_pins] = weight_by_net.get(drawn_pins, 0) + int(seen.weight[net])
-    heaviest_nets = sorted(weight_by_net.items(), key=lambda item: (-item[1], item[0]))[:NETS_SHOWN]
+    nets = Nets.of(seen).among(drawn_vertices)
+    heaviest = np.argsort(-nets.weights, kind="stable")[:NETS_SHOWN]
     return {
         "vertices": [[int(vertex), int(current[vertex]), int(load[vertex])] for vertex in drawn_vertices],
-        "nets": [[weight, *drawn_pins] for drawn_pins, weight in heaviest_nets],
+        "nets": [
+            [int(nets.weights[e]), *nets.pins[nets.start[e] : nets.start[e + 1]].tolist()] for e in heaviest
+        ],
         "vertices_total": int((load > 0).sum()),
-        "nets_total": len(seen.weight),
+        "nets_total": seen.count,
     }
-
-
-def _has_two_drawn_pins(start: Ints, pin_indexes: Ints) -> Any:
-    """Whether each net has two or more pins in the snapshot.
-
-    ``start`` holds the offset of each net in ``pin_indexes``, where -1 marks a pin that is not drawn.
-    """
-    if len(start) < 2:
-        return np.zeros(0, dtype=np.bool_)
-    return np.add.reduceat((pin_indexes >= 0).astype(np.int64), start[:-1]) >= 2

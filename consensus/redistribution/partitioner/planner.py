@@ -19,17 +19,16 @@ from typing import Any, Final, NamedTuple, Protocol
 import numpy as np
 from msgspec import UNSET, UnsetType
 
-from consensus.redistribution.partitioner.busy import Busy, Placed
+from consensus.redistribution.partitioner.busy import BY_COST, WHOLE_GROUPS, Busy, Contest, Placed
 from consensus.redistribution.partitioner.compiled import Flags, Ids, Ints, seed_state
+from consensus.redistribution.partitioner.division import FLAT, Division
 from consensus.redistribution.partitioner.gains import make_terms, to_graph_arrays
-from consensus.redistribution.partitioner.hypergraph import ACCOUNTS, Hypergraph, costs, limits
+from consensus.redistribution.partitioner.hypergraph import ACCOUNTS, Hypergraph, hypergraph_of, limits
 from consensus.redistribution.partitioner.idle import Room
 from consensus.redistribution.partitioner.load_slack import LOAD_WEIGHT, LoadSlack
 from consensus.redistribution.partitioner.order import greedy
 from consensus.redistribution.partitioner.packing import Floats
 from consensus.redistribution.partitioner.portfolio import (
-    FLAT,
-    MULTILEVEL,
     QUICK,
     evaluate_partition,
     partition,
@@ -49,14 +48,16 @@ from consensus.redistribution.partitioner.request import (
     coverage,
 )
 from consensus.redistribution.partitioner.traffic import Sample
-from consensus.redistribution.partitioner.window import Window, cross_shard_pct, hypergraph
 
 GAIN_MIN_POINTS: Final = 2.0
-"""Percentage points by which a plan must lower the cross-shard share on held-out traffic."""
+"""Percentage points by which a plan must lower km1 for each transaction of the held-out traffic.
+
+For transfers between two accounts, that is the share across.
+"""
 LOAD_GAIN_MIN_POINTS: Final = 5.0
 """The drop in load imbalance, in percentage points, that makes a plan worthwhile on its own.
 
-Such a plan is accepted even if it does not lower the share across.
+Such a plan is accepted even if it does not lower km1.
 """
 SCALE: Final = 8
 """The weight of one transaction in the search, whose costs are integers.
@@ -64,7 +65,7 @@ SCALE: Final = 8
 It is above 1 so that the price of a move can be a fraction of a transaction.
 """
 STANDARD_ERRORS_MIN: Final = 3.0
-"""The number of standard errors by which a plan must lower the share across, to rule out chance."""
+"""The number of standard errors by which a plan must lower km1, to rule out chance."""
 HELD_OUT_SHARE: Final = (0.2, 0.5)
 """The smallest and the largest fraction of the window that may be held out."""
 HELD_OUT: Final = 2_500
@@ -101,6 +102,7 @@ class Options:
         max_moves: maximum number of accounts to move, or None for no limit.
         flat_only: only improve the current placement by single moves, instead of also partitioning from
             scratch. This suits a bank that has been partitioned before.
+        multilevel: use the multilevel search from scratch, even if another method would do better.
         transient: the allowed imbalance of both accounts and load while the plan is carried out.
         seed: the seed of all random choices.
     """
@@ -111,6 +113,7 @@ class Options:
     price: float | None = None
     max_moves: int | None = None
     flat_only: bool = False
+    multilevel: bool = False
     transient: float = 0.1
     seed: int = 0
 
@@ -187,7 +190,7 @@ class Plan:
         before: figures of the current placement, measured on the window.
         predicted: figures after all moves; the cross-shard share is the one expected on new traffic.
         table: the costs that remain if only a part of the moves is made (see ``TABLE_SHARES``).
-        method: the partitioner's method that found the placement.
+        placed: how the placement was found, if a search has found it.
     """
 
     id: str
@@ -197,38 +200,49 @@ class Plan:
     before: Figures
     predicted: Figures
     table: list[Benefit] = field(default_factory=list)
-    method: str = ""
+    placed: Placed | None = field(default=None, compare=False)
 
 
 class Trial(NamedTuple):
     """The result of a trial: a placement that was made without the newest transactions of the window.
 
-    ``held_out_share`` is the fraction of the window that was left out.
+    Attributes:
+        figures: those of the trial's placement, on the held-out transactions.
+        km1_before: the cost of each of these transactions under the current placement.
+        km1_after: the same under the trial's.
+        training_pct: the share across of the other transactions under the trial's placement.
+        held_out_share: the fraction of the window that was left out.
     """
 
-    held_out_share: float
-    training_pct: float
-    pct_before: float
-    pct_after: float
-    """The cross-cluster percentage under the trial's placement.
-
-    Like ``pct_before`` and ``figures``, it is measured on the held-out transactions.
-    """
     figures: Figures
+    km1_before: Ints
+    km1_after: Ints
+    training_pct: float = 0.0
+    held_out_share: float = 0.0
+
+    @property
+    def pct_before(self) -> float:
+        return 100 * float(np.mean(self.km1_before > 0))
+
+    @property
+    def pct_after(self) -> float:
+        return self.figures.cross_shard_pct
+
+    @property
+    def gain_points(self) -> float:
+        return 100 * float(self.km1_before.mean() - self.km1_after.mean())
 
     @property
     def min_gain_points(self) -> float:
-        cross_share = self.pct_before / 100
-        # The standard error of a difference of two proportions, in percentage points.
-        standard_error = 100 * math.sqrt(2 * cross_share * (1 - cross_share) / max(self.figures.window, 1))
+        standard_error = 100 * math.sqrt(2 * self.km1_before.var() / len(self.km1_before))  # of a difference
         return max(GAIN_MIN_POINTS, STANDARD_ERRORS_MIN * standard_error)
 
     @property
-    def lowers_share(self) -> bool:
-        return self.pct_before - self.pct_after >= self.min_gain_points
+    def lowers_km1(self) -> bool:
+        return self.gain_points >= self.min_gain_points
 
     def refusal(self, before: Figures, options: Options, window: Sample | None = None) -> Plan | None:
-        """Decide whether to refuse a plan, because the trial improves neither the share across nor the load.
+        """Decide whether to refuse a plan, because the trial improves neither km1 nor the load.
 
         Returns a plan with the status ``refused`` and the reason, or None if planning may go on. ``before``
         has the figures of the current placement, measured on ``window``.
@@ -237,7 +251,7 @@ class Trial(NamedTuple):
         improves_load = options.load_epsilon is not None and load_gain_points >= LOAD_GAIN_MIN_POINTS
         if window is not None:
             improves_load &= before.load_imbalance_pct > 100 * options.slack(window).tolerated
-        if self.lowers_share or improves_load:
+        if self.lowers_km1 or improves_load:
             return None
         if self.pct_before < SETTLED_PCT:
             cause = "accounts that trade with each other share a cluster already"
@@ -258,19 +272,19 @@ class Trial(NamedTuple):
     def net_refusal(self, before: Figures, sample: Sample, room: Room, target: Ids) -> Plan | None:
         """Decide whether to refuse the placement ``target``, because it is no clear gain overall.
 
-        Returns a plan with the status ``refused``, or None if the gain is clear. The gain is the drop in the
-        share across, plus ``LOAD_WEIGHT`` times the drop in load imbalance on ``sample``. This check is made
+        Returns a plan with the status ``refused``, or None if the gain is clear. The gain is the drop in
+        km1, plus ``LOAD_WEIGHT`` times the drop in load imbalance on ``sample``. This check is made
         if the traffic has groups of partners, and the user has set no limit on load.
         """
         loads = sample.load(room.current, room.k), sample.load(target, room.k)
         was, will_be = (max(100 * float(load.max() / load.mean() - 1), 100 * DEFAULT_LIMIT) for load in loads)
         gain_min = self.min_gain_points
         has_idle_block = not loads[0].all()
-        if not self.lowers_share and not has_idle_block:
+        if not self.lowers_km1 and not has_idle_block:
             # Swapping groups always evens the load of one window, since some are busier by chance.
             error = 100 * math.sqrt(room.k * (2 + (was + will_be) / 100) / sample.count)
             gain_min = max(gain_min, LOAD_WEIGHT * STANDARD_ERRORS_MIN * error)
-        if self.pct_before - self.pct_after + LOAD_WEIGHT * (was - will_be) >= gain_min:
+        if self.gain_points + LOAD_WEIGHT * (was - will_be) >= gain_min:
             return None
         why = f"as the load imbalance would go from {was:.0f} to {will_be:.0f} %, that is no clear gain"
         return self._refused(before, NOTHING_TO_GAIN, why)
@@ -278,10 +292,10 @@ class Trial(NamedTuple):
     def balance_only(self, options: Options) -> Options | None:
         """The options for a second plan that moves accounts only to balance the load.
 
-        Returns None if no such plan is needed: the trial lowers the share across, or ``options`` already
-        allow only the moves that balance requires.
+        Returns None if no such plan is needed: the trial lowers km1, or ``options`` demand the multilevel
+        search, or already allow only the moves that balance requires.
         """
-        if self.lowers_share or options.price == BALANCE_PRICE:
+        if self.lowers_km1 or options.multilevel or options.price == BALANCE_PRICE:
             return None
         return replace(options, price=BALANCE_PRICE, flat_only=True)
 
@@ -320,19 +334,14 @@ class Found(NamedTuple):
     """
 
     placement: Ids
-    method: str
     placed: Placed
 
 
 class Planner(Protocol):
     def trial(self, training: Busy, options: Options) -> Found: ...
 
-    def final(self, busy: Busy, options: Options, tried: Found) -> tuple[Plan, Placed]:
-        """Make the real plan from the whole window, after a trial has found the placement ``tried``.
-
-        Returns the plan, with its moves in order and its figures on the window, and how its placement was
-        chosen.
-        """
+    def final(self, busy: Busy, options: Options, tried: Found) -> Plan:
+        """Make the real plan, with its figures on the whole window, after a trial has found ``tried``."""
 
 
 def choose_plan(planner: Planner, window: Sample, room: Room, options: Options) -> Plan:
@@ -373,8 +382,8 @@ class _Attempt:
         self.tried = planner.trial(training, options)
         fitted_pct = training.window.cross_shard_pct(self.tried.placement)
         after = Figures(**held_out.figures(self.tried.placement, room.k))
-        unmoved_pct = held_out.cross_shard_pct(room.current)
-        self.trial = Trial(share, fitted_pct, unmoved_pct, after.cross_shard_pct, after)
+        km1s = held_out.km1(room.current), held_out.km1(self.tried.placement)
+        self.trial = Trial(after, *km1s, fitted_pct, share)
         before = Figures(**window.figures(room.current, room.k))
         self.refusal = self.trial.refusal(before, options, window)
         if not self.refusal and not training.slack.is_set:
@@ -384,14 +393,14 @@ class _Attempt:
 
     def final_plan(self) -> Plan:
         busy = self._options.busy(self._window, self._room)
-        made, placed = self._planner.final(busy, self._options, self.tried)
-        if not made.moves:
+        made = self._planner.final(busy, self._options, self.tried)
+        if not made.moves or made.placed is None:
             return refused_plan(NO_MOVE_PAYS, made.before, made.before)
-        return replace(made, predicted=self.trial.prediction(made.predicted, placed.forgone_points))
+        return replace(made, predicted=self.trial.prediction(made.predicted, made.placed.forgone_points))
 
 
 def plan(
-    seen: Window,
+    window: Sample,
     current: Ids,
     options: Options,
     *,
@@ -402,7 +411,7 @@ def plan(
     """Make a plan with the compiled planner. The same arguments give the same plan.
 
     Args:
-        seen: the window of traffic.
+        window: the traffic.
         current: the current placement.
         options: the constraints of the plan.
         locked: a flag for each account, set if the account must not move.
@@ -414,45 +423,35 @@ def plan(
     """
     current = np.ascontiguousarray(current, dtype=np.int32)
     options.check()
-    sample = _sample_of(seen)
-    room = options.room(sample, current, np.flatnonzero(() if locked is None else locked), groups)
-    return choose_plan(_Compiled(seen, observer), sample, room, options)
+    room = options.room(window, current, np.flatnonzero(() if locked is None else locked), groups)
+    return choose_plan(_Compiled(window, observer), window, room, options)
 
 
-def trial_observer(observer: Observer, weight: int) -> Observer:
-    """Wrap ``observer`` so that each event is marked as belonging to the trial.
-
-    ``weight`` is the total weight of the trial's transactions, in the same unit as the cuts in its events.
-    """
-    return lambda event: observer({**event, "trial": True, "weight": weight})
+def trial_observer(observer: Observer) -> Observer:
+    return lambda event: observer({**event, "trial": True})
 
 
 class _Compiled:
-    def __init__(self, seen: Window, observer: Observer | None) -> None:
-        self._seen, self._observer = seen, observer
+    def __init__(self, window: Sample, observer: Observer | None) -> None:
+        self._window, self._observer = window, observer
 
     @cached_property
     def _graph(self) -> Hypergraph:
-        return _scale_net_weights(hypergraph(self._seen), SCALE)
+        return hypergraph_of(self._window, SCALE)
 
     def trial(self, training: Busy, options: Options) -> Found:
-        sample = training.window
         # Scale up the weights, so that price and limits mean the same as for the whole window.
-        scale = round(SCALE * self._seen.count / max(sample.count, 1))
-        weight = np.ones(sample.count, dtype=np.int64)
-        graph = hypergraph(Window(sample.vertices, sample.start, sample.accounts, weight, sample.reads))
-        observer = self._observer and trial_observer(self._observer, scale * sample.count)
-        search = _Search(_scale_net_weights(graph, scale), training, options, observer)
+        scale = round(SCALE * self._window.count / max(training.window.count, 1))
+        observer = self._observer and trial_observer(self._observer)
+        search = _Search(hypergraph_of(training.window, scale), training, options, observer)
         with ThreadPoolExecutor(1) as pool:  # the core that the search frees builds the graph for `final`
             return search.run(after_search=lambda: pool.submit(lambda: self._graph))
 
-    def final(self, busy: Busy, options: Options, tried: Found) -> tuple[Plan, Placed]:
-        seen, graph, current = self._seen, self._graph, busy.room.current
-        target, method, placed = _Search(graph, busy, options, self._observer).run(tried)
-        rows = _ordered_moves(graph, current, target, options)
-        before, after = (Figures(**busy.window.figures(part, options.k)) for part in (current, target))
-        moves, table = _moves_of(rows), _benefit_table(seen, graph, current, rows, options.k)
-        return Plan(digest(moves), "planned", "", moves, before, after, table, method), placed
+    def final(self, busy: Busy, options: Options, tried: Found) -> Plan:
+        target, placed = _Search(self._graph, busy, options, self._observer).run(tried)
+        rows = _ordered_moves(self._graph, busy.room.current, target, options)
+        rows //= np.array(Move(1, 1, 1, saved=SCALE, here=SCALE, there=SCALE, load=1))
+        return plan_of(busy.window, busy.room.current, rows, options.k, placed)
 
 
 class _Search:
@@ -464,11 +463,10 @@ class _Search:
     def __init__(self, graph: Hypergraph, busy: Busy, options: Options, observer: Observer | None) -> None:
         self._whole_graph, self._graph = graph, _among(graph, busy.accounts)
         self._busy, self._options = busy, options
-        self._observer = observer and _naming_accounts(observer, busy.accounts, options.price_in_scale)
+        self._observer = observer and _naming_accounts(observer, busy.accounts)
         self._locked = busy.is_fixed if busy.is_fixed.any() else None
         self._stay_reward = stay_rewards(self._graph, busy.homes, options.k, options.price_in_scale)
         self._seeds = seed_state(options.seed)
-        self._method = MULTILEVEL
 
     def run(self, tried: Found | None = None, after_search: Callable[[], object] = lambda: None) -> Found:
         """Search for a placement. ``tried`` is the result of the trial's search, if there was one.
@@ -478,41 +476,41 @@ class _Search:
         busy = self._busy
         # The trial used at least half of the window, so its placement is a good start for the final search.
         # The exception is a result of the *flat* method, which only improves the current placement.
-        start = None if tried is None or tried.method == FLAT else tried.placement[busy.accounts]
+        start = tried.placement[busy.accounts] if tried and tried.placed.division.method != FLAT else None
         placed = busy.placed(
             lambda: self._partitioned(start, after_search),
             self._refined,
-            flat_only=self._options.flat_only,
+            search_only=self._options.flat_only or self._options.multilevel,
             tried=tried.placed if tried else None,
         )
-        if placed.is_grouped:
-            self._method = MULTILEVEL
-        return Found(busy.room.made(self._within_budget(placed)), self._method, placed)
+        target, placed = self._within_budget(placed)
+        return Found(busy.room.made(target), placed)
 
     def _limit(self, slack: float) -> Ints:
         limit = limits(self._graph, self._options.k, None, slack)
         limit[ACCOUNTS] = self._busy.room.at_most(self._busy.accounts).min()
         return limit
 
-    def _partitioned(self, start: Ids | None, after_search: Callable[[], object]) -> Ints:
+    def _partitioned(self, start: Ids | None, after_search: Callable[[], object]) -> list[Division]:
         options, slack = self._options, self._busy.slack.aimed
         result = partition(
             self._graph, options.k, self._limit(slack), options.seed, current=self._busy.homes,
             price=options.price_in_scale, locked=self._locked, flat_only=options.flat_only, start=start,
-            effort=QUICK, observer=self._observer,
+            multilevel_only=options.multilevel, effort=QUICK, observer=self._observer,
         )  # fmt: skip
         after_search()
-        self._method = result.method
-        # Only the flat method has applied the price so far. Undo the moves that save less than the price.
-        part = result.part if result.method == FLAT else self._fm(result.part, slack, self._stay_reward)
-        return part.astype(np.int64)
+        best = result.division
+        if best.method != FLAT:  # the only method that knows the price; undo the moves that save less
+            best = best.then("refine", self._fm(result.part, slack, self._stay_reward))
+        return [best, *result.rivals]
 
     def _refined(self, part: Ints, slack: float, extra_moves: Floats | None) -> Ints:
         k, price, pull = self._options.k, self._options.price_in_scale, self._stay_reward
         if extra_moves is not None:
             return self._fm(part, slack, pull - (price * extra_moves).astype(np.int64)).astype(np.int64)
         refined = self._fm(part, slack, pull, observer=self._observer)
-        result = evaluate_partition(self._graph, refined, k, self._limit(slack), self._busy.homes, MULTILEVEL)
+        division = Division(WHOLE_GROUPS).then("refine", refined)
+        result = evaluate_partition(self._graph, division, k, self._limit(slack), self._busy.homes)
         report_quality(self._observer, self._graph, result, k)
         return refined.astype(np.int64)
 
@@ -526,13 +524,12 @@ class _Search:
     ) -> Ids:
         k, homes = self._options.k, self._busy.homes
         terms = make_terms(self._limit(slack), k, pull=pull, home=homes, budget=budget, locked=self._locked)
-        label = {"method": MULTILEVEL, "level": 0, "price": self._options.price_in_scale}
         return refine(
             to_graph_arrays(self._graph), part.astype(np.int32), k, terms, self._seeds, stall=QUICK.stall,
-            observer=observer, label=label,
+            observer=observer, label={"method": WHOLE_GROUPS, "level": 0},
         )[0]  # fmt: skip
 
-    def _within_budget(self, placed: Placed) -> Ids:
+    def _within_budget(self, placed: Placed) -> tuple[Ids, Placed]:
         """Return the placement of all accounts, reduced to at most ``max_moves`` moves if it has more.
 
         The refinement then runs twice under that limit, and the better result is used. One run starts with
@@ -541,18 +538,23 @@ class _Search:
         busy, options = self._busy, self._options
         target = busy.target(placed.part)
         if options.max_moves is None or busy.room.moves(target) <= options.max_moves:
-            return target
+            return target, placed
         partly_moved = self._partly_moved(target)[busy.accounts]
         budget, limit = int(np.count_nonzero(partly_moved != busy.homes)), self._limit(placed.slack)
         results = []
-        for start, method in ((partly_moved, self._method), (busy.homes, FLAT)):
+        for start, earlier in ((partly_moved, placed.division), (busy.homes, Division(FLAT))):
             part = self._fm(start, placed.slack, self._stay_reward, budget)
-            results.append(evaluate_partition(self._graph, part, options.k, limit, busy.homes, method))
-        best = min(results, key=lambda candidate: result_sort_key(candidate, options.price_in_scale))
-        shortened = self._partly_moved(busy.target(best.part))  # its moves may displace more idle accounts
+            division = earlier.then("settle" if earlier.steps else "refine", part)
+            results.append(evaluate_partition(self._graph, division, options.k, limit, busy.homes))
+            if options.multilevel:
+                break
+        results.sort(key=lambda candidate: result_sort_key(candidate, options.price_in_scale))
+        shortened = self._partly_moved(busy.target(results[0].part))  # it may displace more idle accounts
         chosen = shortened if options.flat_only else busy.within_budget(target, shortened)
-        self._method = best.method if chosen is shortened else self._method
-        return chosen
+        if chosen is shortened and results[0].method != placed.division.method:
+            contest = Contest(busy, [result.division for result in results], BY_COST)
+            placed = placed._replace(division=results[0].division, contest=contest)
+        return chosen, placed
 
     def _partly_moved(self, target: Ids) -> Ids:
         room = self._busy.room
@@ -561,13 +563,6 @@ class _Search:
         placement = room.current.copy()
         placement[moving] = target[moving]
         return placement
-
-
-def _sample_of(seen: Window) -> Sample:
-    sample = Sample(seen.vertices, seen.start, seen.accounts, seen.reads)
-    if sample.count == seen.count:
-        return sample
-    return sample.reordered(np.repeat(np.arange(sample.count), seen.weight))
 
 
 def _among(graph: Hypergraph, accounts: Ints) -> Hypergraph:
@@ -587,7 +582,7 @@ def _among(graph: Hypergraph, accounts: Ints) -> Hypergraph:
     )
 
 
-def _naming_accounts(observer: Observer, accounts: Ints, price: int) -> Observer:
+def _naming_accounts(observer: Observer, accounts: Ints) -> Observer:
     """Wrap ``observer`` so that the moves in its events name the bank's accounts.
 
     The search numbers its vertices by their index in ``accounts``. Moves of merged vertices are left as they
@@ -599,7 +594,7 @@ def _naming_accounts(observer: Observer, accounts: Ints, price: int) -> Observer
         if event["k"] == "hg.moves" and not event.get("level"):
             for move in event["moves"]:
                 move[0] = account_of[move[0]]
-        observer({**event, "price": price} if event["method"] == FLAT else event)
+        observer(event)
 
     return observe
 
@@ -611,25 +606,18 @@ def _ordered_moves(graph: Hypergraph, current: Ids, target: Ids, options: Option
     return greedy(to_graph_arrays(graph), make_terms(limit, options.k), current, target, options.k)
 
 
-def _benefit_table(window: Window, graph: Hypergraph, current: Ids, moves: Ints, k: int) -> list[Benefit]:
-    part, moves_done, table = current.copy(), 0, []
-    km1, _cut = costs(graph, part, k)
-    for move_count in sorted({int(share * len(moves)) for share in TABLE_SHARES}):
-        accounts, _sources, targets, saved = moves[moves_done:move_count, :4].T
-        part[accounts] = targets
-        km1 -= int(saved.sum())
-        moves_done = move_count
-        table.append(Benefit(move_count, round(cross_shard_pct(window, part), 3), km1 // SCALE))
-    return table
-
-
-def _scale_net_weights(graph: Hypergraph, factor: int) -> Hypergraph:
-    return replace(graph, net_weight=graph.net_weight * factor)
-
-
-def _moves_of(rows: Ints) -> list[Move]:
-    in_transactions = rows // np.array(Move(1, 1, 1, saved=SCALE, here=SCALE, there=SCALE, load=1))
-    return list(map(Move, *in_transactions.T.tolist()))
+def plan_of(window: Sample, current: Ids, rows: Ints, k: int, placed: Placed | None = None) -> Plan:
+    """Build the plan whose moves are ``rows``, which have the fields of :class:`Move`."""
+    part, table = current.copy(), []
+    for count in sorted({int(share * len(rows)) for share in TABLE_SHARES}):
+        part[rows[:count, 0]] = rows[:count, 2]
+        km1 = window.km1(part)
+        table.append(
+            Benefit(count, round(100 * int(np.count_nonzero(km1)) / max(len(km1), 1), 3), int(km1.sum()))
+        )
+    moves = list(map(Move, *rows.T.tolist()))
+    before, after = (Figures(**window.figures(blocks, k)) for blocks in (current, part))
+    return Plan(digest(moves), "planned", "", moves, before, after, table, placed)
 
 
 def digest(moves: list[Move]) -> str:

@@ -18,11 +18,9 @@ from consensus.redistribution.partitioner import cache, quick
 from consensus.redistribution.partitioner.plan_document import document
 from consensus.redistribution.partitioner.planner import Options, plan
 from consensus.redistribution.partitioner.request import Request, sample_of
-from consensus.redistribution.partitioner.search_log import SearchLog
-from consensus.redistribution.partitioner.window import window
 
 MOVES_SENT_MAX: Final = 20_000
-"""At most this many moves of the search are sent as events. Further moves are only counted."""
+"""At most this many moves of the search are sent as events."""
 NICE: Final = 5
 """The nice value for planning, so that the running bank has priority."""
 
@@ -34,23 +32,19 @@ def answer(request: Request, on_event: Callable[[dict[str, Any]], None]) -> dict
         ValueError: arrays or options are invalid.
     """
     sample, current = sample_of(request)
-    traffic = window(sample.vertices, sample.start, sample.accounts, reads=sample.reads)
     options = Options(
         k=request.k,
         epsilon=request.epsilon,
         load_epsilon=request.load_epsilon,
         price=request.price,
         max_moves=request.max_moves,
-        flat_only=request.flat_only,
+        multilevel=request.multilevel,
         seed=request.seed,
     )
     moves_tried = 0
-    vertices = np.count_nonzero(sample.uses() + sample.reads)
-    search = SearchLog(int(vertices), sample.count, current, options.price_in_scale)
 
     def forward_event(event: dict[str, Any]) -> None:
         nonlocal moves_tried
-        event = search.note(event)
         if event["k"] == "hg.moves":  # this "k" is the kind of event
             moves_tried += len(event["moves"])
             if moves_tried > MOVES_SENT_MAX:
@@ -65,14 +59,9 @@ def answer(request: Request, on_event: Callable[[dict[str, Any]], None]) -> dict
     else:
         locked = np.isin(np.arange(request.vertices), request.locked) if request.locked else None
         new_plan = plan(
-            traffic, current, options, locked=locked, observer=forward_event, groups=request.earlier_groups
+            sample, current, options, locked=locked, observer=forward_event, groups=request.earlier_groups
         )
-    return {
-        **document(request, new_plan),
-        "moves_told": min(moves_tried, MOVES_SENT_MAX),  # the moves sent as events
-        "moves_tried": moves_tried,
-        "search": search.runs,
-    }
+    return document(request, new_plan)
 
 
 def main() -> int:

@@ -14,14 +14,16 @@ the cost *km1* plus a fixed *price* for each account that has to move. km1 count
 (transaction) touches beyond its first.
 """
 
-from dataclasses import dataclass
+from collections.abc import Callable
+from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import numpy as np
 
 from consensus.redistribution.partitioner import K_MAX
 from consensus.redistribution.partitioner.compiled import Flags, Ids, Ints, Seeds, seed_state
+from consensus.redistribution.partitioner.division import FLAT, FROM_TRIAL, MULTILEVEL, V_CYCLE, Division
 from consensus.redistribution.partitioner.gains import Terms, make_terms, to_graph_arrays
 from consensus.redistribution.partitioner.hypergraph import (
     ACCOUNTS,
@@ -31,13 +33,11 @@ from consensus.redistribution.partitioner.hypergraph import (
     imbalances,
 )
 from consensus.redistribution.partitioner.initial import TRIES, Tries
-from consensus.redistribution.partitioner.labels import renumber_blocks
+from consensus.redistribution.partitioner.labels import block_numbers
 from consensus.redistribution.partitioner.multilevel import multilevel
 from consensus.redistribution.partitioner.parallel import Parallel
 from consensus.redistribution.partitioner.refine import PATIENT, Observer, Stall, refine
 
-FLAT: Final = "flat"
-MULTILEVEL: Final = "multilevel"
 WORK: Final = 1_200_000
 """The budget for V-cycles and repeated runs, so that large hypergraphs get fewer of them.
 
@@ -87,7 +87,8 @@ class Result:
         cut: the total weight of the nets that touch more than one block.
         overload: 0 if all limits are met.
         moved: the number of accounts that would have to move.
-        method: ``flat``, ``multilevel`` or ``v-cycle``.
+        division: the method that has found it, and that method's steps.
+        rivals: the best result of each other method that :func:`partition` has run.
     """
 
     part: Ids
@@ -95,7 +96,12 @@ class Result:
     cut: int
     overload: float
     moved: int
-    method: str
+    division: Division
+    rivals: tuple[Division, ...] = ()
+
+    @property
+    def method(self) -> str:
+        return self.division.method
 
 
 def partition(
@@ -108,6 +114,7 @@ def partition(
     price: int = 0,
     locked: Flags | None = None,
     flat_only: bool = False,
+    multilevel_only: bool = False,
     start: Ids | None = None,
     effort: Effort = THOROUGH,
     observer: Observer | None = None,
@@ -125,6 +132,7 @@ def partition(
         price: by how much moving one account must lower km1.
         locked: shape (n,): flags for vertices that must not move. It requires ``current``.
         flat_only: only refine ``current``.
+        multilevel_only: only partition from scratch, and run no V-cycles.
         start: shape (n,): a good partition of a similar hypergraph. If it is given, only V-cycles are run,
             and they start from it.
         effort: how hard to search.
@@ -135,6 +143,8 @@ def partition(
     """
     _check_arguments(graph, k, current, locked, flat_only)
     seeds = seed_state(seed)
+    if multilevel_only:
+        start, effort = None, effort._replace(cycles=0)
     locked_flags = np.zeros(0, dtype=np.bool_) if locked is None or not locked.any() else locked
     stay_reward = stay_rewards(graph, current, k, price)
     flat_constraints = make_terms(limit, k, pull=stay_reward, locked=locked_flags)
@@ -143,15 +153,15 @@ def partition(
 
     def record_flat(part: Ids) -> None:
         # The flat result goes first, so that it wins a tie.
-        results.insert(0, evaluate_partition(graph, part, k, limit, current, FLAT))
+        results.insert(0, evaluate_partition(graph, Division(FLAT).then("refine", part), k, limit, current))
         report_quality(observer, graph, results[0], k)
 
     def run_multilevel(search_observer: Observer | None) -> None:
-        def record(part: Ids, method: str) -> Result:
+        def record(division: Division) -> Result:
             # Blocks cannot be renumbered if vertices are locked into them.
             if current is not None and not len(locked_flags):
-                part = renumber_blocks(graph, part, current, k)
-            result = evaluate_partition(graph, part, k, limit, current, method)
+                division = division.renumbered(block_numbers(graph, division.part, current, k))
+            result = evaluate_partition(graph, division, k, limit, current)
             results.append(result)
             report_quality(search_observer, graph, result, k)
             return result
@@ -163,15 +173,16 @@ def partition(
 
     if flat_only:
         record_flat(run_flat(observer))
-    elif current is None or start is not None:
+    elif current is None or start is not None or multilevel_only:
         run_multilevel(observer)
     else:
         with Parallel(run_flat, record_flat, observer) as parallel:
             run_multilevel(parallel.second)
             parallel.join()
-    best = min(results, key=lambda candidate: result_sort_key(candidate, price))
+    best, *others = sorted(results, key=lambda candidate: result_sort_key(candidate, price))
     report_quality(observer, graph, best, k, final=True)
-    return best
+    rivals = {other.method: other.division for other in reversed(others) if other.method != best.method}
+    return replace(best, rivals=tuple(rivals.values()))
 
 
 def rounds(graph: Hypergraph, effort: Effort = THOROUGH, *, again: bool = False) -> tuple[int, int]:
@@ -219,31 +230,23 @@ def _multilevel_search(
     fixed: Ids | None,
     start: Ids | None,
     effort: Effort,
-    record: Any,
+    record: Callable[[Division], Result],
     observer: Observer | None,
 ) -> None:
     """Partition from scratch several times, unless ``start`` is given; then run V-cycles on the best result.
 
-    ``record(part, method)`` is called with every partition. It stores and returns the :class:`Result`.
+    ``record`` is called with every partition. It stores and returns the :class:`Result`.
     """
     best: Result | None = None
     if start is not None:
-        best = record(start, "v-cycle")
+        best = record(Division(FROM_TRIAL).then("place", start))
     repeats, cycles = rounds(graph, effort, again=start is not None)
     for _repeat in range(repeats):
-        label = {"method": MULTILEVEL}
-        part = multilevel(
-            graph,
-            k,
-            limit,
-            seeds,
-            fixed=fixed,
-            tries=effort.tries,
-            stall=effort.stall,
-            observer=observer,
-            label=label,
-        )
-        result = record(part, MULTILEVEL)
+        division = multilevel(
+            graph, k, limit, seeds, fixed=fixed, tries=effort.tries, stall=effort.stall,
+            observer=observer, label={"method": MULTILEVEL},
+        )  # fmt: skip
+        result = record(division)
         if best is None or result_sort_key(result, price=0) < result_sort_key(best, price=0):
             best = result
     assert best is not None
@@ -251,12 +254,11 @@ def _multilevel_search(
     # acceptable, because most improvements to ``start`` are moves of single vertices. The planner makes such
     # moves afterwards, in its final refinement.
     for _cycle in range(cycles):
-        label = {"method": "v-cycle"}
-        part = multilevel(
+        division = multilevel(
             graph, k, limit, seeds, start=best.part, fixed=fixed, stall=effort.stall,
-            observer=observer, label=label,
+            observer=observer, label={"method": V_CYCLE},
         )  # fmt: skip
-        result = record(part, "v-cycle")
+        result = record(division)
         if result_sort_key(result, price=0) < result_sort_key(best, price=0):
             best = result
 
@@ -279,14 +281,14 @@ def stay_rewards(graph: Hypergraph, current: Ids | None, k: int, price: int) -> 
 
 
 def evaluate_partition(
-    graph: Hypergraph, part: Ids, k: int, limit: Ints, current: Ids | None, method: str
+    graph: Hypergraph, division: Division, k: int, limit: Ints, current: Ids | None
 ) -> Result:
-    """Compute the costs of ``part``, and return them as a :class:`Result`."""
+    part = division.part.astype(np.int32)
     km1, cut = costs(graph, part, k)
     # The overload is the sum of the amounts above the limits, each as a fraction of its limit.
     excess = np.maximum(block_weights(graph, part, k) - limit, 0) / np.maximum(limit, 1)
     moved = 0 if current is None else int(graph.vertex_weight[part != current, ACCOUNTS].sum())
-    return Result(part, km1, cut, float(excess.sum()), moved, method)
+    return Result(part, km1, cut, float(excess.sum()), moved, division)
 
 
 def report_quality(

@@ -1,24 +1,25 @@
 """A planner that needs no compiled code, for use while Numba has not yet compiled the main partitioner.
 
-Compiling takes half a minute. This planner takes the same steps (:func:`.planner.choose_plan`), but searches
-a plain graph, in which a transaction joins its first account to each of the others. Label propagation finds
-groups of accounts, and the Fiduccia-Mattheyses method assigns them to clusters.
+Compiling takes half a minute. This planner takes the same steps (:func:`.planner.choose_plan`) on the same
+nets. Label propagation finds groups of accounts, and the Fiduccia-Mattheyses method assigns them to clusters.
 """
 
+from dataclasses import replace
 from heapq import heapify, heappop, heappush
-from typing import Any, Final
+from typing import Any, Final, override
 
 import numpy as np
 
 from consensus.redistribution.partitioner import planner
-from consensus.redistribution.partitioner.busy import Busy, Placed
-from consensus.redistribution.partitioner.groups import Ties, coarsen, find_groups, labels_of
+from consensus.redistribution.partitioner.busy import WHOLE_GROUPS, Busy, Placed
+from consensus.redistribution.partitioner.division import FLAT, FROM_TRIAL, Division
+from consensus.redistribution.partitioner.groups import coarsen, find_groups, labels_of, ties_of
 from consensus.redistribution.partitioner.labels import assignment
-from consensus.redistribution.partitioner.move_list import explained, group_by_group, km1
-from consensus.redistribution.partitioner.packing import Floats
-from consensus.redistribution.partitioner.planner import SCALE, Figures, Found, Options, Plan
+from consensus.redistribution.partitioner.move_list import explained, group_by_group
+from consensus.redistribution.partitioner.nets import Gains, Nets
+from consensus.redistribution.partitioner.packing import Floats, sums
+from consensus.redistribution.partitioner.planner import SCALE, Found, Options, Plan
 from consensus.redistribution.partitioner.refine import Observer
-from consensus.redistribution.partitioner.request import SETTLED_PCT
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
 
 METHOD: Final = "label propagation + FM"
@@ -28,8 +29,8 @@ STALL_MOVES: Final = 200
 LOCKED_PULL: Final = 1 << 40
 
 
-class Refinement:
-    """Improves a partition of one graph into k blocks (clusters), by the Fiduccia-Mattheyses method.
+class Refinement(Gains):
+    """Improves a partition of one hypergraph into k blocks (clusters), by the Fiduccia-Mattheyses method.
 
     Args:
         weight: shape (n, 2): the number of accounts and the load of each vertex.
@@ -38,21 +39,12 @@ class Refinement:
         room: shape (k, 2): the maximum number of accounts and the maximum load of each block.
     """
 
-    def __init__(self, graph: Ties, weight: Ints, pull: Ints, room: Ints, part: Ints) -> None:
-        size, k = pull.shape
-        shared = np.bincount(graph.tails * k + part[graph.heads], graph.weights, size * k).astype(np.int64)
-        used = np.column_stack([np.bincount(part, column, k) for column in weight.T]).astype(np.int64)
-        self.part: list[int] = part.tolist()
-        self._worth: list[list[int]] = (pull + SCALE * shared.reshape(size, k)).tolist()
-        """For each vertex and block, the weight of the vertex's edges into the block, plus its ``pull``.
-
-        The gain of a move is the value for the new block minus the value for the old one.
-        """
+    def __init__(self, nets: Nets, weight: Ints, pull: Ints, room: Ints, part: Ints) -> None:
+        super().__init__(nets, part, pull)
+        used = sums(part, weight, len(room)).astype(np.int64)
         self._free: list[list[int]] = (room - used).tolist()
         self._units: list[float] = np.maximum(weight.mean(axis=0), 1).tolist()
         self._weight: list[list[int]] = weight.tolist()
-        self._start: list[int] = np.searchsorted(graph.tails, np.arange(size + 1)).tolist()
-        self._edges = list(zip(graph.heads.tolist(), (SCALE * graph.weights).tolist(), strict=True))
 
     def _excess(self, block: int, accounts: float = 0, load: float = 0) -> float:
         """How far ``block`` would exceed its limits if ``accounts`` accounts and ``load`` were added."""
@@ -70,21 +62,12 @@ class Refinement:
         after = self._excess(target, accounts, load) + self._excess(source, -accounts, -load)
         return after < self._excess(target) + self._excess(source) - 1e-9
 
-    def _move(self, vertex: int, target: int) -> list[tuple[int, int]]:
-        """Move ``vertex`` to the block ``target``, and update the gains of its neighbours.
-
-        Returns the vertex's edges, as (neighbour, weight).
-        """
-        source, self.part[vertex] = self.part[vertex], target
+    @override
+    def move(self, vertex: int, target: int) -> set[int]:
         for column, weight in enumerate(self._weight[vertex]):
-            self._free[source][column] += weight
+            self._free[self.part[vertex]][column] += weight
             self._free[target][column] -= weight
-        edges = self._edges[self._start[vertex] : self._start[vertex + 1]]
-        for neighbour, weight in edges:
-            worth = self._worth[neighbour]
-            worth[source] -= weight
-            worth[target] += weight
-        return edges
+        return super().move(vertex, target)
 
     def run_pass(self, *, rebalances: bool = False) -> list[list[int]]:
         """Move each vertex at most once, best gain first, and go back to the best partition seen.
@@ -92,7 +75,7 @@ class Refinement:
         If it ``rebalances``, every move must lower the overload, and all are kept. Returns the moves that
         were kept, as (vertex, from, to, gain).
         """
-        part, worth = self.part, self._worth
+        part, worth = self.part, self.worth
         # For each target, a heap of (loss, vertex). An entry whose loss has changed is skipped at the top.
         heaps = [
             [(worth[v][block] - worth[v][target], v) for v, block in enumerate(part) if block != target]
@@ -122,7 +105,7 @@ class Refinement:
             loss, vertex, target = min(offers)
             moves.append([vertex, part[vertex], target, -loss])
             is_locked[vertex] = True
-            for v, _ in self._move(vertex, target):
+            for v in self.move(vertex, target):
                 for other, heap in enumerate(heaps):
                     if not is_locked[v] and other != part[v]:
                         heappush(heap, (worth[v][part[v]] - worth[v][other], v))
@@ -130,7 +113,7 @@ class Refinement:
             if gain > best_gain or rebalances:
                 best_gain, kept = gain, len(moves)
         for vertex, source, _, _ in reversed(moves[kept:]):
-            self._move(vertex, source)
+            self.move(vertex, source)
         return moves[:kept]
 
 
@@ -142,7 +125,8 @@ class _Search:
         self._weight = np.column_stack((np.ones_like(busy.accounts), busy.load.astype(np.int64)))
         self._homes = np.eye(options.k, dtype=np.int64)[busy.homes]
         self._pull = self._homes * np.where(busy.is_fixed, LOCKED_PULL, options.price_in_scale)[:, None]
-        self._levels: list[tuple[Ints, Ties]] = []
+        self._nets = replace(busy.nets, weights=SCALE * busy.nets.weights)
+        self._levels: list[Ints] = []
 
     def run(self, trial: Found | None = None) -> tuple[Ints, Ids, Placed]:
         """Search for a placement that needs no more moves than the options allow.
@@ -152,8 +136,9 @@ class _Search:
         """
         busy, room = self._busy, self._busy.room
         earlier, tried = (trial.placement, trial.placed) if trial else (None, None)
+        search_only = self._options.flat_only or self._options.multilevel
         placed = busy.placed(
-            lambda: self._best(earlier), self._improved, flat_only=self._options.flat_only, tried=tried
+            lambda: self._searched(earlier), self._improved, search_only=search_only, tried=tried
         )
         groups, target = np.arange(len(room.current)), busy.target(placed.part)
         shown = busy.groups if placed.is_grouped else None
@@ -161,72 +146,71 @@ class _Search:
         order = group_by_group(busy.window, room.current, target, groups)
         placement, moving = room.current.copy(), room.affordable(order, target)
         placement[moving] = target[moving]
-        if not self._options.flat_only:
-            placement = busy.within_budget(target, placement)
-        placement = room.made(placement)
+        placement = room.made(placement if self._options.flat_only else busy.within_budget(target, placement))
         return room.interleaved(order, placement), placement, placed
 
-    def _best(self, earlier: Ids | None) -> Ints:
-        """Partition from scratch, also refine an existing placement, and return the better result.
+    def _searched(self, earlier: Ids | None) -> list[Division]:
+        """Partition from scratch, also refine an existing placement, and return the results, best first.
 
         The existing placement is ``earlier``, the trial's. If there is none, the current placement is
         refined, but only if partitioning from scratch has left many transactions across clusters.
         """
         busy, slack = self._busy, self._busy.slack.aimed
         if not self._options.flat_only:
-            self._levels = coarsen(busy.ties, np.random.default_rng(self._options.seed))
-        results = [self._refined(self._levels, None, METHOD, slack)]
+            self._levels = coarsen(ties_of(busy.nets), np.random.default_rng(self._options.seed))
+        results = [self._refined(self._levels, None, METHOD if self._levels else FLAT, slack)]
+        if self._options.multilevel:
+            return [results[0][2]]
         if earlier is not None:
-            results.append(self._refined([], earlier[busy.accounts], "flat", slack))
-        elif self._levels and results[0][1] > SCALE * SETTLED_PCT / 100 * busy.ties.weights.sum():
+            results.append(self._refined([], earlier[busy.accounts], FROM_TRIAL, slack))
+        elif self._levels and results[0][1] > self._nets.km1_max() / 2:
             # The groups explain little. Traffic with hubs does better from where it is.
-            results.append(self._refined([], busy.homes, "flat", slack))
-        return min(results, key=lambda result: result[:2])[2]
+            results.append(self._refined([], busy.homes, FLAT, slack))
+        return [division for _, _, division in sorted(results, key=lambda result: result[:2])]
 
     def _improved(self, part: Ints, slack: float, extra_moves: Floats | None) -> Ints:
-        return self._refined(
-            [], part, METHOD, slack, 0 if extra_moves is None else extra_moves.astype(np.int64)
-        )[2]
+        if extra_moves is None:
+            return self._refined([], part, WHOLE_GROUPS, slack)[2].part
+        return self._refined([], part, METHOD, slack, extra_moves.astype(np.int64))[2].part
 
     def _refined(
         self,
-        levels: list[tuple[Ints, Ties]],
+        levels: list[Ints],
         start: Ids | Ints | None,
         method: str,
         slack: float,
         extra_moves: Ints | int = 0,
-    ) -> tuple[float, int, Ints]:
-        """Improve a partition on each of the ``levels``, from the coarsest graph to that of single accounts.
+    ) -> tuple[float, int, Division]:
+        """Improve a partition on each of the ``levels``, from the coarsest to that of single accounts.
 
-        Returns by how much the result exceeds the clusters' limits, its cost, and the partition.
+        Returns by how much the result exceeds the clusters' limits, its cost, and its steps.
         """
         busy, price = self._busy, self._options.price_in_scale
         room = np.ceil(busy.limits(slack)).astype(np.int64)
-        graphs, weights, homes = [busy.ties], [self._weight], [self._homes]
+        nets, weights, homes = [self._nets], [self._weight], [self._homes]
         pulls = [self._pull - price * extra_moves]
-        for level, (onto, graph) in enumerate(levels, 1):
-            graphs.append(graph)
+        for level, onto in enumerate(levels, 1):
+            nets.append(coarse := nets[-1].contracted(onto))
             for tables in (weights, pulls, homes):
-                tables.append(np.zeros((graph.vertices, tables[-1].shape[1]), dtype=np.int64))
-                np.add.at(tables[-1], onto, tables[-2])
-            self._tell("hg.level", method, level=level, vertices=graph.vertices, nets=len(graph.tails) // 2)
+                tables.append(sums(onto, tables[-1], coarse.vertices).astype(np.int64))
+            self._tell("hg.level", method, level=level, vertices=coarse.vertices, nets=len(coarse.weights))
         # A group starts in the block that has most of its accounts.
         part = homes[-1].argmax(axis=1) if start is None else start.astype(np.int64)
+        parts = [part]
         for level in range(len(levels), -1, -1):
-            fm = Refinement(graphs[level], weights[level], pulls[level], room, part)
+            fm = Refinement(nets[level], weights[level], pulls[level], room, part)
             for number in range(0 if fm.overload() else 1, PASSES_MAX + 1):
                 moves = fm.run_pass(rebalances=number == 0)
-                cut = SCALE * graphs[level].cut(np.array(fm.part))
-                self._tell("hg.moves", method, level=level, moves=moves, cut=cut)
+                self._tell("hg.moves", method, level=level, moves=moves)
                 if number and not moves:
                     break
-            part = np.array(fm.part)[levels[level - 1][0]] if level else np.array(fm.part)
-        part = np.where(busy.is_fixed, busy.homes, part)
-        moved = int((part != busy.homes).sum())
+            parts.append(np.array(fm.part) if level else np.where(busy.is_fixed, busy.homes, fm.part))
+            part = parts[-1][levels[level - 1]] if level else parts[-1]
+        km1, moved = self._nets.km1(part), int((part != busy.homes).sum())
         sizes = np.bincount(part, minlength=self._options.k)
         imbalance = round(float(sizes.max() / sizes.mean() - 1), 6)
-        self._tell("hg.quality", method, km1=cut, imbalance=imbalance, moved=moved, final=False)
-        return fm.overload(), cut + price * moved, part
+        self._tell("hg.quality", method, km1=km1, imbalance=imbalance, moved=moved, final=False)
+        return fm.overload(), km1 + price * moved, Division.by_levels(method, levels, parts)
 
     def _tell(self, kind: str, method: str, **fields: Any) -> None:
         self._observer({"k": kind, "method": method, **fields})
@@ -254,14 +238,13 @@ class _Quick:
         self._observer = observer
 
     def trial(self, training: Busy, options: Options) -> Found:
-        observer = planner.trial_observer(self._observer, SCALE * training.window.count)
-        _, placement, placed = _Search(training, options, observer).run()
-        return Found(placement, METHOD, placed)
+        _, placement, placed = _Search(training, options, planner.trial_observer(self._observer)).run()
+        return Found(placement, placed)
 
-    def final(self, busy: Busy, options: Options, tried: Found) -> tuple[Plan, Placed]:
+    def final(self, busy: Busy, options: Options, tried: Found) -> Plan:
         order, target, placed = _Search(busy, options, self._observer).run(tried)
-        after = Figures(**busy.window.figures(target, options.k))
-        return plan_of(busy.window, busy.room.current, target, order, options.k, after, METHOD), placed
+        rows = explained(busy.window, busy.room.current, target, order)
+        return planner.plan_of(busy.window, busy.room.current, rows, options.k, placed)
 
 
 def adopt(sample: Sample, current: Ids, given: Ids, k: int) -> Plan:
@@ -269,17 +252,4 @@ def adopt(sample: Sample, current: Ids, given: Ids, k: int) -> Plan:
     overlap = np.bincount(given * k + current, minlength=k * k).reshape(k, k)
     target = np.array(assignment(-overlap), dtype=np.int32)[given]
     order = group_by_group(sample, current, target, find_groups(sample))
-    return plan_of(sample, current, target, order, k, Figures(**sample.figures(target, k)), "")
-
-
-def plan_of(
-    sample: Sample, current: Ids, target: Ids, order: Ints, k: int, predicted: Figures, method: str
-) -> Plan:
-    """Build the plan that moves each account in ``order``, in that order, to its cluster in ``target``."""
-    table, part = [], current.copy()
-    for count in sorted({int(share * len(order)) for share in planner.TABLE_SHARES}):
-        part[order[:count]] = target[order[:count]]
-        table.append(planner.Benefit(count, round(sample.cross_shard_pct(part), 3), km1(sample, part)))
-    moves = [planner.Move(*row) for row in explained(sample, current, target, order).tolist()]
-    before = Figures(**sample.figures(current, k))
-    return Plan(planner.digest(moves), "planned", "", moves, before, predicted, table, method)
+    return planner.plan_of(sample, current, explained(sample, current, target, order), k)

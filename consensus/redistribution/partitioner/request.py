@@ -125,7 +125,7 @@ class Request(msgspec.Struct):
     price: float | None = None
     epsilon: float | UnsetType = UNSET
     load_epsilon: float | UnsetType | None = UNSET
-    flat_only: bool = False
+    multilevel: bool = False
     seed: int = 0
     locked: list[int] = []
     """Vertices that must stay in their block."""
@@ -142,6 +142,8 @@ class Request(msgspec.Struct):
     """The errors, in percentage points, of earlier plans' predictions of the share across."""
     groups: bytes = b""
     """For each vertex, the group in which an earlier plan found it, or -1. It is encoded like ``current``."""
+    dots: list[int] = []
+    """The vertices that the map draws. The plan's steps say what becomes of each."""
 
     @property
     def earlier_groups(self) -> Ids | None:

@@ -139,6 +139,10 @@ class Sample:
     def cross_shard_pct(self, part: Ids) -> float:
         return float(100.0 * self.crosses(part).mean()) if self.count else 0.0
 
+    def km1(self, part: Ids | Ints) -> Ints:
+        """The number of blocks that each transaction touches beyond its first."""
+        return extra_blocks(self.start, part[self.accounts])
+
     def figures(self, part: Ids, k: int) -> dict[str, Any]:
         """Measure the placement ``part`` on this traffic: its share across, and its imbalances.
 
@@ -168,6 +172,12 @@ class Sample:
         """The number of accesses to each of the ``k`` blocks."""
         transactions = np.bincount(part[self.accounts], minlength=k)
         return transactions + np.bincount(part, resized(self.reads, len(part), 0), k).astype(np.int64)
+
+
+def extra_blocks(start: Ints, blocks: Ids | Ints) -> Ints:
+    """For each run ``blocks[start[i]:start[i + 1]]``, the number of its distinct blocks, less one."""
+    touched = np.bitwise_or.reduceat(np.uint64(1) << blocks.astype(np.uint8), start[:-1])
+    return np.bitwise_count(touched).astype(np.int64) - 1
 
 
 def resized[T: np.integer](values: npt.NDArray[T], vertices: int, filler: int) -> npt.NDArray[T]:

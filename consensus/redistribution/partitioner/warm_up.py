@@ -7,7 +7,7 @@ import numpy as np
 
 from consensus.redistribution.partitioner import cache
 from consensus.redistribution.partitioner.planner import Options, plan
-from consensus.redistribution.partitioner.window import window
+from consensus.redistribution.partitioner.traffic import Sample
 
 ACCOUNTS: Final = 600
 LOWEST_PRIORITY: Final = 19
@@ -21,8 +21,7 @@ def warm() -> None:
     group_start = senders - senders % 3
     other_member = (senders + 1 + rng.integers(0, 2, len(senders))) % 3
     receivers = group_start + other_member
-    pairs = np.stack([senders, receivers], axis=1).astype(np.int32).ravel()
-    traffic = window(ACCOUNTS, np.arange(0, len(pairs) + 1, 2), pairs)
+    traffic = Sample.of(ACCOUNTS, (np.column_stack((senders, receivers)) + 1).tolist())
     current = (np.arange(ACCOUNTS) % 3).astype(np.int32)
     all_in_one_cluster = np.zeros(ACCOUNTS, dtype=np.int32)
     locked = np.zeros(ACCOUNTS, dtype=np.bool_)
