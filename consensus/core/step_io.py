@@ -199,11 +199,13 @@ class ReplyTo(msgspec.Struct, frozen=True, gc=False):
 
     If ``until_us`` is not 0, the reply relies on the leader's lease, which expires at that time. The caller
     of the step must then read the clock again afterwards, and discard the reply if the lease has expired.
+    ``is_repeat`` marks outcomes that were stored already when their request came.
     """
 
     connection: int
     message: Message
     until_us: int = 0
+    is_repeat: bool = False
 
 
 class Event(msgspec.Struct, frozen=True, gc=False):

@@ -360,7 +360,7 @@ class Node:
                 continue  # the client is gone, or the reply's lease has expired (the client will retry)
             wire.send(encode(message))
             if type(message) is Replies:
-                self.access.answered(connection, message, now_us)
+                self.access.answered(connection, message, now_us, is_repeat=reply.is_repeat)
                 if self.telemetry.level >= 0:  # an operator is watching
                     self.telemetry.replies.replied(message, now_us)
                 bucket = self._latencies.replied(connection, message, now_us)

@@ -43,7 +43,7 @@ _PLANNING: Final = "consensus.redistribution.partitioner.planning"
 _WARM_UP: Final = "consensus.redistribution.partitioner.warm_up"
 _BY_PERIODS: Final = "consensus.redistribution.period_plan"
 _INTERPRETED: Final = {"NUMBA_DISABLE_JIT": "1"}
-ROUNDS_MAX: Final = 64
+ROUNDS_MAX: Final = 128
 """The maximum number of requests to one node per call of :func:`gather`. The next call reads the rest."""
 
 

@@ -5,7 +5,12 @@ account ids). ``topk`` lists the most used accounts as [account, uses].
 """
 
 from collections import Counter
+from pathlib import Path
+from types import SimpleNamespace
 
+import pytest
+
+from consensus.client.bank import BankClient
 from consensus.node.access_stats import (
     MARK_INTERVAL_US,
     PAIR_CAPACITY,
@@ -13,10 +18,12 @@ from consensus.node.access_stats import (
     AccessRecords,
     Heat,
 )
+from consensus.node.runtime import Node
 from consensus.protocol.messages.bulk import NOT_RUN, Bulk
 from consensus.protocol.messages.client import Outcome, ReadItem, Refusal, Refused, Replies, Status
 from consensus.protocol.messages.entries import Item
 from consensus.trace.events import HEAT_WINDOW_US, heat_bins
+from tests.node.cluster import SECRET, Bank, topology
 
 HALF_WINDOW_US = HEAT_WINDOW_US // 2
 
@@ -59,6 +66,35 @@ def test_a_transfer_counts_once_however_often_it_is_sent() -> None:
     uses: Counter[int] = Counter()
     access.count(uses, (0, 0, 0))
     assert uses == {1: 1, 4: 1, 6: 1, 9: 3}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("is_bulk", [False, True])
+async def test_a_leader_does_not_count_a_retry_that_it_answers_from_the_stored_outcome(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_bulk: bool
+) -> None:
+    answers, send_replies = [], Node.reply
+
+    def lose_the_first_answer(node, replies, now_us):
+        for reply in replies:
+            if type(reply.message) is Replies:
+                answers.append(reply)
+            with monkeypatch.context() as patch:
+                if answers and reply is answers[0]:
+                    patch.setitem(node._clients, reply.connection, SimpleNamespace(send=lambda data: None))
+                send_replies(node, [reply], now_us)
+
+    monkeypatch.setattr(Node, "reply", lose_the_first_answer)
+    bank = Bank(topology(), tmp_path)
+    bank.start()
+    try:
+        await bank.leader()
+        async with BankClient(bank.topology, SECRET) as client:
+            await (client.transfer_many([1], [2], [1]) if is_bulk else client.transfer(1, 2, 1))
+        assert len(answers) > 1
+        assert sum(each.node.access.position[0] for each in bank.nodes.values()) == 1
+    finally:
+        await bank.close()
 
 
 def test_bulks_and_single_transfers_are_recorded_in_their_order() -> None:

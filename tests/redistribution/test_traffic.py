@@ -3,13 +3,17 @@
 Nodes number accounts from 1, while samples number them from 0.
 """
 
+import msgspec
 import numpy as np
 import pytest
 
 from consensus.node import access_stats as access_module
 from consensus.node.access_stats import AccessRecords, Ring
+from consensus.node.operator import REPLY_BYTES_MAX
 from consensus.protocol.messages.client import ReadItem
 from consensus.protocol.messages.entries import Item
+from consensus.protocol.types import LEGS_MAX
+from consensus.redistribution import plans
 from consensus.redistribution.partitioner import traffic as traffic_module
 from consensus.redistribution.partitioner.traffic import Sample, Traffic
 
@@ -76,6 +80,26 @@ def test_restarted_node_is_read_from_its_first_record() -> None:
     collect_records(traffic, 1, after_restart)
     assert traffic.window(after_restart.started_ms, half_life_s=NO_DECAY_S).count == 7
     assert traffic.missed == 0
+
+
+@pytest.mark.long
+async def test_one_gathering_gets_as_many_large_transactions_as_transfers() -> None:
+    count, last = access_module.PAIR_CAPACITY, 10**6
+    traffic, records = Traffic(accounts=last), AccessRecords()
+    large = Item(1, tuple(value for leg in range(LEGS_MAX) for value in (last - leg, 1)))
+    records.submitted([large, transfer(2, last, 1)] * count, 1)
+    records.read([ReadItem(1, (last,))] * count, 1)
+
+    async def ask(node, name, **cursors):
+        answer = records.document(
+            **{"pairs": 0, "sets": 0, "reads": 0, **cursors}, limit=access_module.ROWS_MAX
+        )
+        assert len(msgspec.msgpack.encode(answer)) < REPLY_BYTES_MAX - 30 * access_module.MARKS_MAX
+        return answer
+
+    assert await plans.gather(traffic, 1, ask)
+    sizes = np.diff(traffic.window(records.started_ms, half_life_s=0).start)
+    assert ((sizes == LEGS_MAX).sum(), (sizes == 2).sum(), traffic.missed) == (count, count, 0)
 
 
 def test_records_overwritten_before_collection_are_counted_as_missed(monkeypatch: pytest.MonkeyPatch) -> None:
