@@ -17,7 +17,6 @@ from consensus.benchmark.epochs.rows import Rows
 from consensus.redistribution.next_epoch import planner
 from consensus.redistribution.next_epoch.newcomers import UNPLACED, open_newcomers
 from consensus.redistribution.next_epoch.planner import EPOCHS_KEPT, Prediction
-from consensus.redistribution.partitioner.groups import pairs_of
 from consensus.redistribution.partitioner.traffic import Ids, Sample
 
 TRANSFER_WEIGHT: Final = 10
@@ -137,7 +136,7 @@ class Sorting:
         if self._partitioner is None or not any(epoch.count for epoch in past):
             return owners
         weights = TRANSFER_WEIGHT * self._options.fade ** np.arange(len(past) - 1, -1, -1.0)
-        pairs = np.concatenate([np.column_stack(pairs_of(epoch)) for epoch in past])
+        pairs = np.concatenate([epoch.accounts for epoch in past]).reshape(-1, 2)
         weight = np.repeat(weights, [epoch.count for epoch in past])
         active, ends = np.unique(np.sort(pairs[weight > 0]), return_inverse=True)
         ends, weight = ends.reshape(-1, 2), weight[weight > 0]

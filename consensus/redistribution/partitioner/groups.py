@@ -44,6 +44,9 @@ INSIDE_MIN: Final = 0.25
 It is tested on transactions that were not used to find the groups. On average, one of them must touch fewer
 groups than a transaction among random accounts, by more than this.
 """
+COMMON_SHARE: Final = 2 / 3
+COMMON_FACTOR: Final = 10
+"""A *common* account has this many times the mean number of partners, and ``COMMON_SHARE`` of all."""
 TIES_PER_PIN: Final = 4
 """A larger net ties a pin to only about this many random others, since all its pairs would be too many."""
 
@@ -68,18 +71,8 @@ class Ties(NamedTuple):
         return _ties(onto[self.tails[once]], onto[self.heads[once]], self.weights[once], inner)
 
 
-def pairs_of(sample: Sample) -> tuple[Ints, Ints]:
-    """Turn the transactions into pairs of accounts: each one's first account with each of its others.
-
-    Returns two arrays, with the first and the second account of each pair.
-    """
-    is_other = np.ones(len(sample.accounts), dtype=np.bool_)
-    is_other[sample.start[:-1]] = False
-    firsts = np.repeat(sample.accounts[sample.start[:-1]], np.diff(sample.start) - 1)
-    return firsts.astype(np.intp), sample.accounts[is_other].astype(np.intp)
-
-
 def ties_of(nets: Nets) -> Ties:
+    """Rate the ties. A common account, such as one for fees, gets none: it would draw all groups into one."""
     rng, rounds = np.random.default_rng(0), [(nets.pins[:0], nets.pins[:0], np.zeros(0))]
     for places, others in nets.pairings():
         partners = nets.sizes[nets.net_of[places]] - 1
@@ -87,7 +80,13 @@ def ties_of(nets: Nets) -> Ties:
         rating = nets.weights[nets.net_of[places]] / np.minimum(partners, TIES_PER_PIN)
         rounds.append((nets.pins[places[is_tied]], nets.pins[others[is_tied]], rating[is_tied]))
     firsts, seconds, ratings = map(np.concatenate, zip(*rounds, strict=True))
-    return _ties(firsts, seconds, ratings, np.zeros(nets.vertices))
+    ties = _ties(firsts, seconds, ratings, np.zeros(nets.vertices))
+    counts = np.bincount(ties.tails, minlength=nets.vertices)
+    is_common = counts > max(
+        COMMON_SHARE * nets.vertices, COMMON_FACTOR * counts.sum() / max(nets.vertices, 1)
+    )
+    is_kept = ~is_common[ties.tails] & ~is_common[ties.heads]
+    return Ties(ties.tails[is_kept], ties.heads[is_kept], ties.weights[is_kept], ties.inner)
 
 
 def _ties(firsts: Ints, others: Ints, weights: Floats, inner: Floats) -> Ties:
@@ -186,8 +185,8 @@ def find_groups(sample: Sample, seed: int = 0) -> Ints:
 def connected_groups(sample: Sample) -> Ints:
     """Group the accounts of a few transactions by connected component, numbered as by :func:`find_groups`."""
     labels = np.where(sample.uses() > 0, np.arange(sample.vertices), -1)
-    ties = ties_of(Nets.of(sample))
-    return _by_size(_chained(labels, ties.tails, ties.heads))
+    nets = Nets.of(sample)
+    return _by_size(_chained(labels, nets.pins[nets.start[nets.net_of]], nets.pins))
 
 
 def _chained(labels: Ints, firsts: Ints, others: Ints) -> Ints:
