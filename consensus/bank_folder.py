@@ -79,11 +79,14 @@ def is_disk_full(folder: Path) -> bool:
 
 
 class HeldFolder:
-    """Holds a data folder open, so that it is still found after a rename, or when another takes its name."""
+    """Holds a data folder open, so that it is still found after a rename, or when another takes its name.
 
-    def __init__(self, path: Path) -> None:
+    With ``witness``, it holds that file in the folder instead, so that an emptied folder counts as deleted.
+    """
+
+    def __init__(self, path: Path, witness: str = "") -> None:
         self._path = path
-        self._fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        self._fd = os.open(path / witness, os.O_RDONLY | os.O_CLOEXEC)
 
     def is_deleted(self) -> bool:
         try:

@@ -18,9 +18,7 @@ from typing import Any
 ROOT = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(ROOT))
 
-from consensus.client.admin_client import AdminClient  # noqa: E402
-from consensus.client.errors import OperatorError  # noqa: E402
-from consensus.net.secret import SECRET_VARIABLE  # noqa: E402
+from consensus.cli import status as status_command  # noqa: E402
 from consensus.storage.files import Files  # noqa: E402
 from consensus.supervisor import control_socket  # noqa: E402
 from consensus.supervisor.folder import DataFolder, FolderError  # noqa: E402
@@ -102,7 +100,7 @@ def stop(folder: DataFolder) -> int:
 
 
 def status(folder: DataFolder) -> int:
-    """Print the state of each of the bank's processes: the nodes and the Django site.
+    """Print the state of each of the bank's processes, and then what ``paxos-bank status`` prints.
 
     As in init scripts, the exit status is 3 if the bank is not running.
     """
@@ -123,23 +121,8 @@ def status(folder: DataFolder) -> int:
                 f"pid {process['pid']}, {process['uptime_s']:.0f} s" if process["pid"] else process["reason"]
             )
             print(f"  {name:8} {process['state']:8} {detail}")
-    asyncio.run(print_seals(folder))
-    return 0
-
-
-async def print_seals(folder: DataFolder) -> None:
-    topology = folder.stored_topology()
-    if topology is None:
-        return
-    try:
-        async with AdminClient(topology, os.environ.get(SECRET_VARIABLE) or folder.secret()) as admin:
-            statuses = await admin.statuses()
-    except OperatorError as error:
-        print(f"the nodes cannot be asked: {error}")
-        return
-    for node, each in statuses.items():
-        if each["sealed"]:
-            print(f"node {node}: {each['note']}")
+    print()
+    return status_command.main({"bank": str(folder.path), "topology": None, "output": None, "json": False})
 
 
 def read_url(folder: DataFolder) -> str:

@@ -27,8 +27,7 @@ from bankweb.orchestration.signals import measuring
 from bankweb.rest.problems import Problem
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView
-from consensus.protocol.messages.node_status import FIGURES
-from consensus.protocol.types import majority
+from consensus.protocol.messages.node_status import FIGURES, health_of, votes
 
 _log = logging.getLogger(__name__)
 
@@ -87,7 +86,8 @@ class Ready(BankView):
         unready_ids = [
             str(row.id)
             for row in rows
-            if not row.leader or sum(map(_votes, row.nodes)) < majority(len(row.nodes))
+            if health_of(len(row.nodes), sum(votes(n.state, n.role) for n in row.nodes), row.leader)
+            == "stopped"
         ]
         failures = [f"no leader with a majority in cluster {', '.join(unready_ids)}"] if unready_ids else []
         if any(trouble.stops_site for trouble in disk_troubles):
@@ -97,10 +97,6 @@ class Ready(BankView):
                 "unavailable", "; ".join(failures), extra={"clusters": clusters, "disks": disk_texts}
             )
         return schemas.Readiness(status="ready", clusters=clusters, disks=disk_texts)
-
-
-def _votes(node: schemas.Node) -> bool:
-    return node.state == "up" and node.role != "learner"
 
 
 def _ping() -> None:

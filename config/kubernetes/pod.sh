@@ -1,5 +1,5 @@
 #!/bin/sh
-# Runs this pod's part of the bank: "pod node" and "pod site"; the commands "pod init", "pod backup FILE",
+# Runs this pod's part of the bank: "pod node" and "pod site"; the commands "pod init", "pod status", "pod backup FILE",
 # "pod restore FILE" and "pod history FILE"; and the probes "pod alive" (does the node's event loop run?) and "pod votes"
 # (does the node count towards a majority?). A pod runs the node that has its name in the topology.
 # The Secret paxos-bank has hosts.tgz: the folder that the command certificates writes, without the authority.
@@ -62,6 +62,6 @@ case $command in
     [ -d "$folder" ] || unpack
     exec paxos-bank init --topology "$folder/nodes.yaml" --wait 300 "$@"
     ;;
-  backup | restore | history) exec paxos-bank "$command" --topology "$folder/nodes.yaml" "$@" ;;
+  status | backup | restore | history) exec paxos-bank "$command" --topology "$folder/nodes.yaml" "$@" ;;
   *) exec paxos-bank "$command" "$@" ;;
 esac

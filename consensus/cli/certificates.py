@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from consensus.cli.common.command import EXIT_FAILED, EXIT_USAGE
 from consensus.protocol import topology_file
-from consensus.protocol.topology_hosts import TLS_FOLDER, nodes_by_host
+from consensus.protocol.topology_hosts import AUTHORITY, CLIENT, HOSTS_FOLDER, TLS_FOLDER, nodes_by_host
 from consensus.supervisor import certificates
 
 NAME: Final = "certificates"
@@ -19,7 +19,7 @@ NAME: Final = "certificates"
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--topology", type=Path, required=True, metavar="FILE", help="the topology (YAML)")
     parser.add_argument(
-        "--output", type=Path, default=Path("hosts"), metavar="DIR", help="folder to write to (hosts)"
+        "--output", type=Path, default=Path(HOSTS_FOLDER), metavar="DIR", help="folder to write to (hosts)"
     )
     parser.add_argument(
         "--days",
@@ -57,14 +57,12 @@ def main(options: dict[str, Any]) -> int:
     node_ids_by_host = nodes_by_host(topology)
     for folder in folders:
         node_ids = ", ".join(map(str, node_ids_by_host.get(folder.name, [])))
-        if folder.name == certificates.CLIENT:
+        if folder.name == CLIENT:
             purpose = "for programs"
         elif node_ids:
             purpose = f"nodes {node_ids}"
         else:
             purpose = "site"  # a host without nodes runs the Django site
         sys.stdout.write(f"{folder}: {purpose}\n")
-    sys.stdout.write(
-        f"keep {output_folder / certificates.AUTHORITY} to yourself: its key signs certificates\n"
-    )
+    sys.stdout.write(f"keep {output_folder / AUTHORITY} to yourself: its key signs certificates\n")
     return 0

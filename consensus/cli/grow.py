@@ -5,14 +5,15 @@ The bank stays available.
 
 import argparse
 import sys
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
 from consensus import project
 from consensus.cli.common import command, topology_edit
-from consensus.protocol.topology import Cluster, Topology
+from consensus.client.admin_client import AdminClient
+from consensus.net.secret import SecretMissingError
 from consensus.protocol.topology_hosts import nodes_by_host, with_new_cluster
-from consensus.protocol.topology_keys import TopologyError
 
 NAME: Final = "grow"
 
@@ -27,32 +28,32 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def main(options: dict[str, Any]) -> int:
     """Add the cluster. The exit status is 2 if a host is invalid or the topology file cannot be edited."""
-    path = options["topology"]
-    hosts = [host.strip() for host in options["hosts"].split(",")]
-    added_before: list[Cluster] = []
+    return command.run(NAME, run(options))
 
-    def add_cluster(topology: Topology) -> Topology:
-        added_before.extend(
+
+async def run(options: dict[str, Any]) -> int:
+    path = topology_edit.original(options["topology"])
+    hosts = [host.strip() for host in options["hosts"].split(",")]
+    async with topology_edit.editing(path) as file:
+        topology = file.before
+        with suppress(SecretMissingError):  # such a bank has not started; and `init` refuses ids in use
+            async with AdminClient(*topology_edit.access(path)) as admin:
+                topology = topology_edit.updated(topology, await admin.follow())
+        added_before = [
             cluster
             for cluster in topology.clusters
-            if cluster.last_account < cluster.first_account  # only an added cluster starts without accounts
+            if cluster.begins_empty
             and sorted(node.host for node in cluster.nodes) == sorted(hosts)
             and not options.get("again")
-        )
-        return topology if added_before else with_new_cluster(topology, hosts)
-
-    try:
-        topology = topology_edit.edit(path, add_cluster)
-    except (TopologyError, OSError) as error:
-        sys.stderr.write(f"{NAME}: {error}\n")
-        return command.EXIT_USAGE
+        ]
+        topology = file.topology = topology if added_before else with_new_cluster(topology, hosts)
     new_cluster = (added_before or topology.clusters)[-1]
     if added_before:
-        sys.stdout.write(f"{path} already has this cluster and is unchanged; --again adds a further one\n")
+        sys.stdout.write(f"{path} has this cluster already; --again adds a further one\n")
     nodes_text = ", ".join(f"node {node.id} on {node.host}:{node.port}" for node in new_cluster.nodes)
     steps = (
         "Start the new nodes.",
-        f"On a host, form the new cluster: {project.command('init')} --topology FILE",
+        f"Form the new cluster: {project.command('init')} --topology {project.shell_path(path)}",
         "Fill the new cluster with accounts, on the site's map.",
     )
     instructions = topology_edit.next_steps(path, topology, steps)

@@ -8,10 +8,9 @@ import sys
 from pathlib import Path
 from typing import Any, Final
 
-from consensus.cli.common import command
+from consensus.cli.common import command, topology_edit
+from consensus.client.admin_client import AdminClient
 from consensus.client.formation import FormationError, form, wait_for_leaders
-from consensus.net.secret import shared_secret
-from consensus.protocol import topology_file
 
 NAME: Final = "init"
 
@@ -37,8 +36,7 @@ def _report(text: str) -> None:
 
 
 async def _form_bank(topology_path: Path, wait_s: float) -> int:
-    topology = topology_file.load(topology_path)
-    secret = shared_secret(topology_path)
+    topology, secret = topology_edit.access(topology_path)
     try:
         is_newly_formed = await form(topology, secret, wait_s, _report)
     except FormationError as error:
@@ -48,5 +46,7 @@ async def _form_bank(topology_path: Path, wait_s: float) -> int:
         sys.stdout.write("the bank is formed already; nothing was changed\n")
         return 0
     await wait_for_leaders(topology, secret, topology.clusters)
+    async with AdminClient(topology, secret) as admin:
+        topology = await admin.follow()  # the file may list clusters that are retired
     sys.stdout.write(f"the bank is formed: {len(topology.nodes)} nodes, and a leader in each cluster\n")
     return 0

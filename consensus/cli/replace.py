@@ -1,18 +1,24 @@
 """Replace nodes whose machine or disk is lost.
 
-The bank stays available.
+The command asks the bank first, and refuses a replacement that would stop a cluster or lose history.
 """
 
 # A replacement has the lost node's id, but the next life. The other nodes ignore messages from earlier lives.
 
 import argparse
 import sys
+from collections.abc import Collection
 from pathlib import Path
 from typing import Any, Final
 
-import msgspec
+from msgspec.structs import replace
 
 from consensus.cli.common import command, topology_edit
+from consensus.client import replacement
+from consensus.client.admin_client import AdminClient
+from consensus.client.errors import ClientError
+from consensus.client.survey import Survey, survey
+from consensus.net.secret import SecretMissingError
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
 from consensus.protocol.topology_keys import TopologyError
@@ -27,60 +33,71 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--host", default="", help="host of the replacement (default: unchanged)")
     parser.add_argument("--port", type=int, default=0, help="port of the replacement (default: unchanged)")
     parser.add_argument("--again", action="store_true", help="replace a replacement, at the same address")
+    parser.add_argument(
+        "--force", action="store_true", help="replace even if that stops a cluster, or the bank is silent"
+    )
 
 
 def main(options: dict[str, Any]) -> int:
-    """Replace the nodes. The exit status is 2 if a node or its new address is invalid."""
-    path, nodes = options["topology"], sorted(set(options["nodes"]))
+    """Replace the nodes. The exit status is 2 if that is refused, or a node or its address is invalid."""
+    return command.run(NAME, run(options))
 
-    replaced_before: list[NodeId] = []
 
-    def replace_nodes(topology: Topology) -> Topology:
-        for node in nodes:
-            changed = with_node_replaced(topology, node, options["host"], options["port"])
-            old, new = topology.nodes[node], changed.nodes[node]
-            if old.life and (old.host, old.port) == (new.host, new.port) and not options.get("again"):
-                replaced_before.append(node)
-            else:
-                topology = changed
-        return topology
-
-    try:
-        topology = topology_edit.edit(path, replace_nodes)
-    except (TopologyError, OSError) as error:
-        sys.stderr.write(f"{NAME}: {error}\n")
-        return command.EXIT_USAGE
-    for node in nodes:
-        replacement = topology.nodes[node]
-        if node in replaced_before:
-            sys.stdout.write(
-                f"node {node} is already replaced; if the replacement is lost too, add --again\n"
-            )
-        sys.stdout.write(
-            f"{path}: node {node} is at {replacement.host}:{replacement.port}, life {replacement.life}\n"
-        )
+async def run(options: dict[str, Any]) -> int:
+    path, nodes = topology_edit.original(options["topology"]), sorted(set(options["nodes"]))
+    async with topology_edit.editing(path) as file:
+        try:
+            async with AdminClient(*topology_edit.access(path)) as admin:
+                bank = await survey(admin)
+                raised = _plan(file, nodes, options, bank)
+                refusal = await replacement.refusal(admin, bank, raised) if raised else ""
+        except (SecretMissingError, ClientError) as error:
+            raised = _plan(file, nodes, options, None)
+            refusal = f"the bank cannot be asked: {error}" if raised else ""
+        if refusal and not options.get("force"):
+            raise command.UsageError(f"nothing was changed, since {refusal}. To replace anyway, add --force")
+    for node in map(file.topology.nodes.__getitem__, nodes):
+        if node.id not in raised:
+            sys.stdout.write(f"node {node.id} is already replaced; if that one is lost too, add --again\n")
+        sys.stdout.write(f"{path}: node {node.id} is at {node.host}:{node.port}, life {node.life}\n")
     steps = ("Start these nodes with empty data folders. The other nodes and the sites keep running.",)
-    sys.stdout.write(topology_edit.next_steps(path, topology, steps))
+    sys.stdout.write(topology_edit.next_steps(path, file.topology, steps if raised else ()))
     return 0
 
 
-def with_node_replaced(topology: Topology, node: NodeId, host: str = "", port: int = 0) -> Topology:
-    """Return the topology with ``node`` replaced. An empty ``host`` or ``port`` keeps the old value."""
+def _plan(
+    file: topology_edit.Edit, nodes: Collection[NodeId], options: dict[str, Any], bank: Survey | None
+) -> list[NodeId]:
+    """Put the replacements into ``file``. Returns the nodes that are not replaced in that way already."""
+    topology = topology_edit.updated(file.before, bank.topology) if bank else file.before
+    raised = []
+    for node in nodes:
+        life = bank.nodes[node].life if bank and node in bank.nodes else 0
+        changed = with_node_replaced(topology, node, options["host"], options["port"], above=life)
+        old, new = topology.nodes[node], changed.nodes[node]
+        is_repeat = old.life >= max(1, life) and (old.host, old.port) == (new.host, new.port)
+        if options.get("again") or not is_repeat:
+            topology = changed
+            raised.append(node)
+    file.topology = topology
+    return raised
+
+
+def with_node_replaced(
+    topology: Topology, node: NodeId, host: str = "", port: int = 0, above: int = 0
+) -> Topology:
+    """Give ``node`` its next life, which is higher than ``above``. An empty ``host`` or ``port`` is kept."""
     if node not in topology.nodes:
         raise TopologyError(f"{node}: the topology has the nodes {', '.join(map(str, topology.nodes))}")
-    old_node = topology.nodes[node]
-    new_node = msgspec.structs.replace(
-        old_node, host=host or old_node.host, port=port or old_node.port, life=old_node.life + 1
-    )
+    old = topology.nodes[node]
+    new = replace(old, host=host or old.host, port=port or old.port, life=max(old.life, above) + 1)
     # A listen address that named the old host does not apply to the new one. Empty means "listen on host".
-    if host and old_node.listen == old_node.host:
-        new_node = msgspec.structs.replace(new_node, listen="")
+    if host and old.listen == old.host:
+        new = replace(new, listen="")
     clusters = tuple(
-        msgspec.structs.replace(
-            cluster, nodes=tuple(new_node if member.id == node else member for member in cluster.nodes)
-        )
+        replace(cluster, nodes=tuple(new if member.id == node else member for member in cluster.nodes))
         for cluster in topology.clusters
     )
-    new_topology = msgspec.structs.replace(topology, clusters=clusters)
+    new_topology = replace(topology, clusters=clusters)
     topology_file.validate(new_topology)
     return new_topology

@@ -8,13 +8,9 @@ import sys
 from pathlib import Path
 from typing import Any, Final
 
-from msgspec.structs import replace
-
 from consensus.cli.common import command, target_bank, topology_edit
 from consensus.client import retirement
-from consensus.protocol.cluster_list import merged
 from consensus.protocol.topology import Topology
-from consensus.protocol.types import ClusterId
 from consensus.redistribution import retiring
 from consensus.supervisor.temporary_bank import to_stderr
 
@@ -41,25 +37,16 @@ async def _run(options: dict[str, Any]) -> int:
     is_local = target_bank.folder_of(options) is not None
     sys.stdout.write(f"{retirement.in_words(cluster, heir, is_local=is_local)}\n")
     if options["topology"] and not is_local:
-        _record(options["topology"], admin.topology, cluster)
+        await _record(topology_edit.original(options["topology"]), admin.topology)
     return 0
 
 
-def _record(path: Path, bank: Topology, cluster: ClusterId) -> None:
-    """Record the retirement in the topology file ``path``. If that cannot be written, only warn.
-
-    The file only helps programs to find the bank, so the retirement is valid without it. Only ``cluster`` is
-    marked. The machines of other retired clusters may still be needed, so the file's entries for them stay as
-    they are.
-    """
+async def _record(path: Path, bank: Topology) -> None:
+    """Bring the topology file ``path`` up to date, or only warn, since the retirement is valid without it."""
     try:
-        listed = [
-            each if each.id == cluster else replace(each, retired_into=0, retired_in=0)
-            for each in bank.listed
-            if each.nodes
-        ]
-        topology_edit.edit(path, lambda file: file.with_list(merged(file.listed, listed)))
-    except OSError as error:
-        to_stderr(f"{NAME}: {path} still lists the cluster as serving: {error.strerror}")
+        async with topology_edit.editing(path) as file:
+            file.topology = topology_edit.updated(file.before, bank)
+    except (command.UsageError, OSError) as error:
+        to_stderr(f"{NAME}: {path} still lists the cluster as serving: {error}")
     else:
-        sys.stdout.write(f"{path} now says so; give it to the programs that use the bank\n")
+        sys.stdout.write(f"{path} now says so.\n{topology_edit.next_steps(path, file.topology, ())}")

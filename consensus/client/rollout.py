@@ -10,15 +10,14 @@ import time
 from collections.abc import Callable
 from typing import Final
 
-from consensus.client.admin_client import AdminClient, Status, leaders_in
+from consensus.client.admin_client import AdminClient, leaders_in
 from consensus.client.errors import OperatorError
+from consensus.client.survey import Survey, survey
 from consensus.protocol.types import NodeId
 from consensus.wording import numbered
 
 TITLE: Final = "A restart of all nodes"
 RESTART_TIMEOUT_S: Final = 60.0
-STATUS_TIMEOUT_S: Final = 10.0
-"""Timeout for status replies, including the TLS handshakes with all nodes."""
 POLL_S: Final = 0.1
 LAG_MAX: Final = 1_000
 """A node counts as caught up when it is at most this many slots behind.
@@ -49,9 +48,9 @@ async def rollout(
 
 
 async def _restart_all(admin: AdminClient, report: Callable[[str], None], restart_timeout_s: float) -> None:
-    statuses = await _require_all_voting(admin)
-    leaders = set(leaders_in(statuses).values())
-    restart_order = sorted(statuses, key=lambda node: (node in leaders, node))
+    bank = await _require_all_voting(admin)
+    leaders = {cluster.leader for cluster in bank.clusters}
+    restart_order = sorted(bank.nodes, key=lambda node: (node in leaders, node))
     for number, node in enumerate(restart_order, 1):
         await _require_all_voting(admin)
         report(f"node {node} restarts ({number} of {len(restart_order)})")
@@ -69,22 +68,14 @@ async def _restart_all(admin: AdminClient, report: Callable[[str], None], restar
             ) from None
 
 
-async def _require_all_voting(admin: AdminClient) -> dict[NodeId, Status]:
-    """Check that every node is up and votes, and return the statuses of all nodes.
-
-    While a node does not vote, restarting another could leave a cluster without a majority.
-    """
-    statuses = await admin.statuses(timeout_s=STATUS_TIMEOUT_S)
-    non_voting_nodes = [
-        node
-        for node in admin.topology.nodes
-        if node not in statuses or statuses[node]["role"] == "learner" or statuses[node]["state"] != "up"
-    ]
-    if non_voting_nodes:
+async def _require_all_voting(admin: AdminClient) -> Survey:
+    """While a node does not vote, restarting another could leave a cluster without a majority."""
+    bank = await survey(admin)
+    if others := [node.id for node in bank.nodes.values() if not node.votes]:
         raise RolloutError(
-            f"{numbered('node', non_voting_nodes)} cannot vote now; restarting others could stop the bank"
+            f"{numbered('node', others)} cannot vote now; restarting others could stop the bank"
         )
-    return statuses
+    return bank
 
 
 async def _stop_node(admin: AdminClient, node: NodeId) -> None:

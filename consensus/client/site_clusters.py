@@ -12,7 +12,7 @@ import msgspec
 from consensus.client.errors import ClientError, SecretError, UnreachableError
 from consensus.client.rest import NoResponseError, RestApi
 from consensus.client.site_client import TOKEN_REFUSED
-from consensus.protocol.types import AccountId, ClusterId
+from consensus.protocol.types import AccountId, ClusterId, NodeId
 
 TIMEOUT_S: Final = 600.0
 POLL_S: Final = 0.2
@@ -25,6 +25,12 @@ MAYBE_DONE: Final = (500, 504)
 """The HTTP statuses after which the site may have carried out the request despite the error."""
 
 
+class Member(msgspec.Struct, frozen=True):
+    id: NodeId
+    state: str
+    role: str
+
+
 class ClusterState(msgspec.Struct, frozen=True):
     """A cluster's number of accounts, and its ``state``: ``active``, ``draining`` or ``drained``.
 
@@ -35,6 +41,8 @@ class ClusterState(msgspec.Struct, frozen=True):
     accounts: int
     state: str
     known: bool = True
+    leader: NodeId = 0
+    nodes: tuple[Member, ...] = ()
 
 
 class Progress(msgspec.Struct, frozen=True):

@@ -110,7 +110,7 @@ async def _run_node(
         node = Node(node_id, topology, folder, bootstrap, secret, sites)
         loop = asyncio.get_running_loop()
         signals.on_stop(loop, node.stop)
-        tasks = [loop.create_task(_fail_once_deleted(data_dir, node))]
+        tasks = [loop.create_task(_fail_once_deleted(folder.path, node))]
         if health_path is not None:
             tasks.append(loop.create_task(health_file.keep(health_path, node.status)))
         try:
@@ -122,8 +122,8 @@ async def _run_node(
         folder.close()
 
 
-async def _fail_once_deleted(data_dir: Path, node: Node) -> None:
-    with closing(bank_folder.HeldFolder(data_dir)) as held:
+async def _fail_once_deleted(folder: Path, node: Node) -> None:
+    with closing(bank_folder.HeldFolder(folder, witness="lock")) as held:
         node.disk_failed(StorageError(await held.until_deleted()))
 
 

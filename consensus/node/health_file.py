@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from consensus.atomic import replacing
+from consensus.protocol.messages.node_status import votes
 
 INTERVAL_S: Final = 1.0
 _log = logging.getLogger(__name__)
@@ -18,7 +19,7 @@ _log = logging.getLogger(__name__)
 
 def readiness(status: dict[str, Any]) -> str:
     """``ready`` if the node counts towards a majority, with or without a leader; otherwise the reason."""
-    if not status["formed"] or status["role"] == "learner" or status["state"] != "up":
+    if not status["formed"] or not votes(status["state"], status["role"]):
         return f"the node does not vote: {status['note'] or status['state']}"
     if status.get("shut_out"):
         return f"its cluster does not admit it: {status['note']}"

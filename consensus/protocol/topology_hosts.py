@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from typing import Final
 
 import msgspec
+from msgspec.structs import astuple
 
 from consensus.protocol.topology import Node, Topology
 from consensus.protocol.topology_file import generate, validate, with_tls
@@ -16,6 +17,10 @@ from consensus.protocol.types import NodeId
 ALL_INTERFACES: Final = "0.0.0.0"
 TLS_FOLDER: Final = "tls"
 """The folder of the certificates, next to the topology file."""
+HOSTS_FOLDER: Final = "hosts"
+"""The folder that ``certificates`` writes. It has a folder for each host, and the following two."""
+AUTHORITY: Final = "authority"
+CLIENT: Final = "client"
 SEPARATE_NODES_VARIABLE: Final = "PAXOS_BANK_SEPARATE_NODES"
 """The environment variable that says that the nodes run on hosts of their own, apart from the site.
 
@@ -84,12 +89,8 @@ def generate_hosts(
 def with_new_cluster(topology: Topology, hosts: Sequence[str]) -> Topology:
     first_id = max(topology.listed_nodes) + 1
     first_port = 1 + max(node.port for node in topology.listed_nodes.values())
-    # The new nodes copy the TLS setting of an existing node. They also copy its listen address, unless that
-    # is the node's host. An empty address makes each node listen on its own host.
-    existing_node = next(iter(topology.nodes.values()))
-    listen_address = existing_node.listen if existing_node.listen != existing_node.host else ""
     nodes = [
-        Node(first_id + index, host, first_port + index, listen_address, existing_node.tls)
+        Node(first_id + index, host, first_port + index, usual_listen_address(topology), topology.tls)
         for index, host in enumerate(hosts)
     ]
     # With ``init=True``, the new nodes wait until ``paxos-bank init`` bootstraps their cluster, even if the
@@ -100,6 +101,12 @@ def with_new_cluster(topology: Topology, hosts: Sequence[str]) -> Topology:
     return new_topology
 
 
+def usual_listen_address(topology: Topology) -> str:
+    """The address on which a further node listens: that of the first node, or "" for its own host."""
+    first = topology.clusters[0].nodes[0]
+    return first.listen if first.listen != first.host else ""
+
+
 def nodes_by_host(topology: Topology) -> dict[str, list[NodeId]]:
     node_ids_by_host: dict[str, list[NodeId]] = {}
     for node in topology.nodes.values():
@@ -108,13 +115,14 @@ def nodes_by_host(topology: Topology) -> dict[str, list[NodeId]]:
 
 
 def fingerprint(topology: Topology) -> str:
-    """A hash that is equal for topologies with the same members, addresses, accounts and lease setting."""
+    """A hash that is equal for topologies with the same members, addresses, accounts and settings."""
     members = [
         (cluster.id, cluster.first_account, cluster.last_account, node.id, node.host, node.port)
         for cluster in topology.clusters
         for node in cluster.nodes
     ]
-    text = repr((topology.initial_balance, topology.lease, members))
+    settings = [float(value) for each in (topology.timings, topology.limits) for value in astuple(each)]
+    text = repr((topology.initial_balance, topology.lease, members, settings))
     return hashlib.sha256(text.encode()).hexdigest()[:16]
 
 

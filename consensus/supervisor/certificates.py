@@ -23,12 +23,10 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from consensus.net.secret import SECRET_FILE
 from consensus.net.tls import CA_FILE, CERTIFICATE_FILE, KEY_FILE
 from consensus.protocol.topology import Topology
-from consensus.protocol.topology_hosts import TLS_FOLDER
+from consensus.protocol.topology_hosts import AUTHORITY, CLIENT, TLS_FOLDER
 from consensus.storage.files import Files
 from consensus.supervisor.folder import write_durably
 
-AUTHORITY: Final = "authority"
-CLIENT: Final = "client"
 TOPOLOGY_FILE: Final = "nodes.yaml"
 CA_KEY_FILE: Final = "ca.key"
 CA_DAYS: Final = 7300

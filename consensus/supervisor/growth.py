@@ -24,10 +24,11 @@ from consensus import project
 from consensus.client.admin_client import AdminClient
 from consensus.client.errors import ClientError
 from consensus.client.formation import FormationError, form, wait_for_leaders
+from consensus.client.survey import survey
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
 from consensus.protocol.topology_hosts import nodes_by_host, with_new_cluster
-from consensus.protocol.types import ClusterId, NodeId, majority
+from consensus.protocol.types import ClusterId, NodeId
 from consensus.supervisor import added_clusters, capacity, experiment_lock, ports, start_over
 from consensus.supervisor.added_clusters import AddedCluster
 from consensus.supervisor.folder import cause_of
@@ -42,7 +43,6 @@ TITLE: Final = "Adding a cluster"
 START_OVER_TITLE: Final = "Starting over"
 WAIT_S: Final = 60.0
 """How long to wait for the nodes to answer while a new cluster is formed, in case one is restarting."""
-REGISTRAR_WAIT_S: Final = 5.0
 NO_RESIZING_ON_HOSTS: Final = (
     "this bank's nodes are started on their hosts, so a cluster is resized there: add one of the new size, "
     "and retire the old one into it (see Operations in the manual)"
@@ -450,9 +450,9 @@ class Growth:
 
 async def _require_registrar(admin: AdminClient) -> None:
     """Raises GrowthError if the cluster that decides additions is down, as the adding would stop halfway."""
-    registrar = admin.topology.registrar
-    statuses = await admin.statuses(registrar.members, REGISTRAR_WAIT_S)
-    if len(statuses) < majority(len(registrar.members)):
+    bank = await survey(admin)
+    registrar = bank.topology.registrar
+    if not any(each.id == registrar.id and each.has_majority() for each in bank.clusters):
         raise GrowthError(f"cluster {registrar.id} is down, and adding a cluster needs it; restart its nodes")
 
 

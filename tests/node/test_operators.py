@@ -9,7 +9,6 @@ import asyncio
 import contextlib
 import itertools
 import secrets
-import threading
 from pathlib import Path
 from random import Random
 
@@ -58,6 +57,7 @@ def test_every_command_is_tried_here_or_leaves_a_running_bank_to_its_clients():
         *("bankshell", "bench", "scenario", "testset", "report"),  # clients, and ``reset``
         "unseal",  # changes only sealed nodes; tests/virtual/test_minorities.py tries it beside a reset
         "retire",  # cannot be undone; tests/virtual/test_retiring*.py kill it, and try it beside others
+        "status",  # only reads
         "history",  # only reads; tests/virtual/test_export.py tries it beside a reset
         *("verify", "simulate", "judge", "maelstrom", "mark", "partition", "check-history"),  # need no bank
     }
@@ -227,12 +227,13 @@ class World:
 
     async def grow(self, admin):
         await admin.step("edit")
-        assert grow_command.main({"topology": self.path, "hosts": "127.0.0.1,127.0.0.1,127.0.0.1"}) == 0
+        assert await grow_command.run({"topology": self.path, "hosts": "127.0.0.1,127.0.0.1,127.0.0.1"}) == 0
         self.edits.append("grow")
 
     async def replace(self, admin):
         await admin.step("edit")
-        assert replace_command.main({"topology": self.path, "nodes": [2], "host": "", "port": 0}) == 0
+        options = {"topology": self.path, "nodes": [2], "host": "", "port": 0, "force": True}
+        assert await replace_command.run(options) == 0
         self.edits.append("replace")
 
 
@@ -341,18 +342,14 @@ async def test_rollout_killed_at_each_step(world):
             break
 
 
-def test_an_edit_of_the_topology_waits_for_one_that_has_read_the_file(tmp_path):
+async def test_an_edit_of_the_topology_waits_for_one_that_has_read_the_file(tmp_path):
     path = tmp_path / "nodes.yaml"
     path.write_text(topology_file.dump(topology()))
-    other = threading.Thread(target=grow_command.main, args=({"topology": path, "hosts": "a,b,c"},))
-
-    def replace_beside_grow(before):
-        other.start()
-        other.join(0.3)  # without the lock it finishes here, and its cluster is overwritten
-        return replace_command.with_node_replaced(before, 2)
-
-    topology_edit.edit(path, replace_beside_grow)
-    other.join()
+    async with topology_edit.editing(path) as file:
+        other = asyncio.create_task(grow_command.run({"topology": path, "hosts": "a,b,c"}))
+        await asyncio.wait([other], timeout=0.3)  # without the lock it finishes, and is overwritten
+        file.topology = replace_command.with_node_replaced(file.before, 2)
+    await other
     edited = topology_file.load(path)
     assert (len(edited.clusters), edited.nodes[2].life) == (2, 1)
 
@@ -363,7 +360,9 @@ def test_again_grows_and_replaces_a_second_time(tmp_path, capsys):
     for again, times in ((False, 1), (False, 1), (True, 2)):
         before = path.read_text()
         grow_command.main({"topology": path, "hosts": "a,b,c", "again": again})
-        replace_command.main({"topology": path, "nodes": [2], "host": "d", "port": 0, "again": again})
+        replace_command.main(
+            {"topology": path, "nodes": [2], "host": "d", "port": 0, "again": again, "force": True}
+        )
         edited = topology_file.load(path)
         assert (len(edited.clusters) - 1, edited.nodes[2].life) == (times, times)
         assert capsys.readouterr().out.count("already") == (2 if path.read_text() == before else 0)

@@ -142,7 +142,7 @@ async def test_rollout_stops_if_a_node_does_not_come_back(
             with pytest.raises(RolloutError, match=r"has not come back within 0\.5 s, and no further node"):
                 await rollout(admin, reports.append, restart_timeout_s=0.5)
             assert len(reports) == 1
-            monkeypatch.setattr("consensus.client.rollout.STATUS_TIMEOUT_S", 1.0)
+            monkeypatch.setattr("consensus.client.survey.TIMEOUT_S", 1.0)
             with pytest.raises(RolloutError, match=r"node \d cannot vote now;"):
                 await rollout(admin, reports.append)
             assert len(reports) == 1

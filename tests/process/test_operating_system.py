@@ -171,8 +171,19 @@ def test_a_server_stops_once_its_data_folder_is_deleted_and_leaves_the_next_alon
             (folder / file).touch()
         shutil.rmtree(tmp_path / "moved")
         assert process.wait(WAIT_S) == status
-    assert f"the data folder {folder} was deleted" in (tmp_path / "output").read_text()
+    deleted = folder / "node-1" if name == "node" else folder
+    assert f"the data folder {deleted} was deleted" in (tmp_path / "output").read_text()
     assert others <= set(os.listdir(folder))
+
+
+def test_a_node_stops_once_its_own_folder_is_emptied(tmp_path):
+    folder = tmp_path / "var/node-1"
+    with started("node", tmp_path) as process:
+        until(lambda: label.read(Files(), folder).bank, "the bank has its identity")
+        for path in list(folder.iterdir()):
+            shutil.rmtree(path) if path.is_dir() else path.unlink()
+        assert process.wait(WAIT_S) == 3
+    assert f"{folder} was deleted" in (tmp_path / "output").read_text()
 
 
 def test_only_the_deletion_of_the_folder_itself_counts(tmp_path):

@@ -64,7 +64,7 @@ def test_committed_transfers_survive_sigkill_and_restart(tmp_path: Path) -> None
             start_output.replace("started (", "already running ("),
         )
         status, status_output = run_background_script("status", folder)
-        assert (status, [line.split()[:3] for line in status_output.splitlines()[1:]]) == (
+        assert (status, [line.split()[:3] for line in status_output.splitlines()[1:5]]) == (
             0,
             [*(["node", node, "running"] for node in "123"), ["site", "running", "pid"]],
         )

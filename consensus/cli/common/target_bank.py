@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from consensus.backups.site_books import Site
+from consensus.cli.common import topology_edit
 from consensus.cli.common.command import UsageError
 from consensus.client.admin_client import AdminClient
 from consensus.net.secret import shared_secret
@@ -55,7 +56,7 @@ def locate(options: dict[str, Any]) -> tuple[Topology, str]:
         return running_bank(options["bank"])
     if topology_path.name == "nodes.yaml":
         require_running(topology_path.absolute().parent)
-    return topology_file.load(topology_path), shared_secret(topology_path)
+    return topology_edit.access(topology_path)
 
 
 def folder_of(options: dict[str, Any]) -> Path | None:

@@ -1,38 +1,88 @@
-"""Helpers for the commands that edit the topology file of a multi-host bank."""
+"""Helpers for the commands that read and edit the topology file of a multi-host bank.
 
+People and commands edit only that file. ``certificates`` makes the copies in the folder ``hosts`` beside it.
+"""
+
+import asyncio
 import fcntl
 import os
-from collections.abc import Callable, Iterable
+from collections.abc import AsyncIterator, Iterable
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from consensus import project
+from consensus.cli.common.command import UsageError
 from consensus.files.text import decode_file
+from consensus.net.secret import shared_secret
 from consensus.protocol import topology_file
+from consensus.protocol.cluster_list import is_unused
 from consensus.protocol.topology import Topology
+from consensus.protocol.topology_hosts import (
+    AUTHORITY,
+    CLIENT,
+    HOSTS_FOLDER,
+    TLS_FOLDER,
+    usual_listen_address,
+)
 from consensus.supervisor.folder import write_durably
 
 
-def edit(path: Path, change: Callable[[Topology], Topology]) -> Topology:
-    """Apply ``change`` to the topology in ``path``, save the result and return it.
+def access(path: Path) -> tuple[Topology, str]:
+    """The topology in ``path``, and the secret. Without certificates beside it, a client's are used."""
+    topology, client = topology_file.load(path), path.absolute().parent / HOSTS_FOLDER / CLIENT
+    if topology.tls and not Path(topology.tls).exists() and client.is_dir():
+        return topology_file.with_tls(topology, str(client / TLS_FOLDER)), shared_secret(client / path.name)
+    return topology, shared_secret(path)
 
-    Raises:
-        TopologyError: the file or the change is invalid.
-        OSError: the file cannot be written; it is left unchanged.
-    """
+
+def original(path: Path) -> Path:
+    """The file from which ``certificates`` has made the copy ``path``; ``path`` itself if it is no copy."""
+    hosts = path.absolute().parent.parent
+    source = hosts.parent / path.name
+    is_copy = hosts.name == HOSTS_FOLDER and (hosts / AUTHORITY).is_dir() and source.is_file()
+    return Path(os.path.relpath(source)) if is_copy else path
+
+
+def read(path: Path) -> Topology:
+    """The topology as it is written, to be saved again. ``load`` would make the TLS path absolute."""
+    topology_file.load(path)  # its errors name the file
+    return topology_file.parse(decode_file(path.read_bytes()))
+
+
+def updated(file: Topology, bank: Topology) -> Topology:
+    """``file`` with the clusters and nodes that ``bank`` has now, and with those that it only plans."""
+    planned = [each for each in file.listed if is_unused(each, bank.listed)]
+    listen = usual_listen_address(file)  # the bank does not know it
+    listed = [replace(c, nodes=tuple(replace(n, listen=listen) for n in c.nodes)) for c in bank.listed]
+    return file.with_list((*listed, *planned))
+
+
+@dataclass
+class Edit:
+    before: Topology
+    topology: Topology
+
+
+@asynccontextmanager
+async def editing(path: Path) -> AsyncIterator[Edit]:
+    """Keep other commands from editing ``path``, and then save the topology that the block has set."""
+    topology_file.load(path)
     # The lock is on the folder, because each edit replaces the file.
-    folder_fd = os.open(path.parent, os.O_RDONLY | os.O_CLOEXEC)
+    folder_fd = os.open(path.resolve().parent, os.O_RDONLY | os.O_CLOEXEC)
     try:
-        fcntl.flock(folder_fd, fcntl.LOCK_EX)
-        # ``load`` is called only for validation, because its errors include the file name. Its result must
-        # not be saved: ``load`` makes the TLS path absolute. So the file is parsed a second time.
-        topology_file.load(path)
-        before = topology_file.parse(decode_file(path.read_bytes()))
-        topology = change(before)
-        if topology != before:
-            write_durably(path, topology_file.dump(topology))
+        await asyncio.to_thread(fcntl.flock, folder_fd, fcntl.LOCK_EX)
+        before = read(path)
+        yield (edit := Edit(before, before))
+        if (text := topology_file.dump(edit.topology)) != topology_file.dump(before):
+            try:
+                write_durably(path, text)
+            except OSError as error:
+                raise UsageError(f"{path} cannot be written: {error.strerror}") from error
     finally:
         os.close(folder_fd)
-    return topology
 
 
 def next_steps(path: Path, topology: Topology, later_steps: Iterable[str]) -> str:

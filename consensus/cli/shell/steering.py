@@ -6,7 +6,9 @@ from typing import Final
 
 from consensus.client.site_clusters import ClusterState, Redistribution
 from consensus.files import account_ranges
+from consensus.protocol.messages.node_status import health_of, votes
 from consensus.protocol.types import ClusterId
+from consensus.wording import numbered
 
 LISTED_MOVES_MAX: Final = 20
 _CLUSTER: Final = re.compile(r"[cC]?(\d{1,9})", re.ASCII)
@@ -34,7 +36,12 @@ def parse_cluster(text: str) -> ClusterId:
 def state_text(cluster: ClusterState) -> str:
     if not cluster.known:
         return f"c{cluster.id}: not known yet"
-    return f"c{cluster.id}: {cluster.state}, {cluster.accounts:,} account{'s' * (cluster.accounts != 1)}"
+    text = f"c{cluster.id}: {cluster.state}, {cluster.accounts:,} account{'s' * (cluster.accounts != 1)}"
+    others = [node.id for node in cluster.nodes if not votes(node.state, node.role)]
+    health = health_of(len(cluster.nodes), len(cluster.nodes) - len(others), cluster.leader)
+    if health == "healthy" or not cluster.nodes:
+        return text
+    return f"{text}; {health}, {f'no vote from {numbered("node", others)}' if others else 'no leader'}"
 
 
 def result_lines(result: Redistribution) -> list[str]:

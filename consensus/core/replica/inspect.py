@@ -65,6 +65,8 @@ def status(replica: Replica) -> dict[str, Any]:
         "incarnation": replica.incarnation,
         "role": role,
         "state": "failed" if replica.frozen else "up",
+        "learner": acceptor.learner,
+        "lives": {str(node): life for node, life in replica.lives.known.items()},
         "ballot": list(acceptor.promised),
         "leader": acceptor.leader,
         "established": replica.leads,

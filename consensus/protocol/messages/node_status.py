@@ -4,7 +4,11 @@ The REST API, the metrics, the trace and the site's panel for a node all use thi
 run ``scripts/declared.py``.
 """
 
-from typing import Final, NamedTuple
+from typing import Final, Literal, NamedTuple
+
+from consensus.protocol.types import NodeId, majority
+
+type Health = Literal["healthy", "degraded", "stopped"]
 
 
 class Figure(NamedTuple):
@@ -53,3 +57,15 @@ FIGURES: Final = (
     Figure("journal_bytes", "", is_gauge=True),
 )
 LISTED: Final = tuple(figure for figure in FIGURES if figure.label)
+
+
+def votes(state: str, role: str) -> bool:
+    """Whether a node with this status counts towards a majority now."""
+    return state == "up" and role != "learner"
+
+
+def health_of(size: int, voters: int, leader: NodeId) -> Health:
+    """The state of a cluster of ``size`` nodes. It is degraded if it serves, but not all its nodes vote."""
+    if not leader or voters < majority(size):
+        return "stopped"
+    return "healthy" if voters == size else "degraded"

@@ -1,0 +1,154 @@
+"""Show the state of each cluster and node, and what to do.
+
+It asks the nodes, and needs no site. The exit status is 0 if the bank is healthy, 1 if it is degraded, and
+3 if a cluster has stopped.
+"""
+
+import argparse
+import sys
+from collections import defaultdict
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from consensus import project
+from consensus.cli.common import command, target_bank, topology_edit
+from consensus.client.admin_client import AdminClient
+from consensus.client.errors import ClientError
+from consensus.client.survey import ClusterCondition, NodeState, Survey, survey
+from consensus.protocol import topology_file
+from consensus.protocol.topology import Topology
+from consensus.protocol.types import majority
+from consensus.supervisor.folder import FolderError, write_durably
+from consensus.wording import listed, numbered, printable
+
+EXIT_STATUSES: Final = {"healthy": 0, "degraded": 1, "stopped": 3}
+TITLES: Final = ("node", "address", "life", "role", "lag", "history", "note")
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    target_bank.add_arguments(parser)
+    parser.add_argument("--json", action="store_true", help="print one JSON document")
+    parser.add_argument(
+        "--output", type=Path, metavar="FILE", help="write the topology with the bank's present nodes there"
+    )
+
+
+def main(options: dict[str, Any]) -> int:
+    return command.run("status", _run(options))
+
+
+async def _run(options: dict[str, Any]) -> int:
+    command.require_writable("--output", options["output"])
+    try:
+        file, secret = target_bank.locate(options)
+        async with AdminClient(file, secret) as admin:
+            bank = await survey(admin)
+    except (FolderError, ClientError) as error:
+        command.print_error("status", error)
+        if options["json"]:
+            command.print_json({"state": "stopped", "bank": "", "clusters": [], "advice": [str(error)]})
+        return EXIT_STATUSES["stopped"]
+    advice = list(_advice(bank, options))
+    if options["output"] and not bank.is_silent:
+        source = topology_edit.read(options["topology"] or Path(options["bank"], "nodes.yaml"))
+        write_durably(options["output"], topology_file.dump(topology_edit.updated(source, bank.topology)))
+    elif options["topology"] and not bank.is_silent:
+        advice += _differences(file, bank, options)
+    if options["json"]:
+        clusters = msgspec.to_builtins(bank.clusters)
+        command.print_json({"state": bank.state, "bank": bank.bank, "clusters": clusters, "advice": advice})
+    else:
+        sys.stdout.writelines(f"{line}\n" for line in (*_table(bank), f"The bank is {bank.state}.", *advice))
+    return EXIT_STATUSES[bank.state]
+
+
+def _table(bank: Survey) -> Iterator[str]:
+    rows = {0: TITLES} | {node.id: _row(node) for node in bank.nodes.values()}
+    widths = [max(map(len, column)) for column in zip(*rows.values(), strict=True)]
+    lines = {id: "  " + "  ".join(map(str.ljust, row, widths)).rstrip() for id, row in rows.items()}
+    for cluster in bank.clusters:
+        count = cluster.survives
+        reserve = f", survives {count or 'no'} more failure{'s' * (count > 1)}"
+        yield f"cluster {cluster.id}: {cluster.state}{'' if cluster.state == 'stopped' else reserve}"
+        yield from (lines[0], *(lines[node.id] for node in cluster.nodes), "")
+
+
+def _row(node: NodeState) -> tuple[str, ...]:
+    history = "" if node.history is None else "whole"
+    if node.history and node.history["filling"]:
+        history = "filling"
+    elif node.history and node.history["missing_slots"]:
+        history = f"lacks {node.history['missing_slots']:,} slots"
+    address, lag = f"{node.host}:{node.port}", "" if node.lag is None else f"{node.lag:,}"
+    return str(node.id), address, str(node.life), node.role, lag, history, printable(node.note)
+
+
+def _advice(bank: Survey, options: dict[str, Any]) -> Iterator[str]:
+    if bank.is_silent:
+        yield "No node answers. Start the nodes, or check the addresses in the topology."
+        return
+    where, nodes = command.bank_option(options), bank.nodes.values()
+    if all(node.role in ("unformed", "down") for node in nodes) and not bank.bank:
+        yield f"The bank is not formed. Once all nodes run: {project.command('init')} {where}"
+        return
+    if any(node.role == "sealed" for node in nodes):
+        yield f"If no reset or restore is running, free the sealed nodes: {project.command('unseal')} {where}"
+    yield from _advice_for_down_nodes(bank, options)
+    for cluster in bank.clusters:
+        yield from _advice_for_cluster(cluster, where)
+    for node in nodes:
+        if node.history and node.history["gives_way"]:
+            yield f"The disk of node {node.id} is nearly full, so its history gives way. Free some space."
+        if node.history and node.history["trouble"]:
+            yield f"Check the disk of node {node.id}: {printable(node.history['trouble'])}."
+
+
+def _advice_for_down_nodes(bank: Survey, options: dict[str, Any]) -> Iterator[str]:
+    down, folder = defaultdict[str, list[int]](list), target_bank.folder_of(options)
+    for node in bank.nodes.values():
+        if node.role == "down":
+            down[node.host].append(node.id)
+    for host, ids in down.items():
+        if folder:
+            yield f"Restart {numbered('node', ids)} on the Bank page, or see the logs in {folder / 'logs'}."
+            continue
+        yield f"Start {numbered('node', ids)} on {host}."
+        if all(cluster.has_majority() for cluster in bank.clusters):
+            replace = f"{project.command('replace')} {' '.join(map(str, sorted(ids)))}"
+            yield f"If that host is lost: {replace} {command.bank_option(options)} --host NEW"
+
+
+def _advice_for_cluster(cluster: ClusterCondition, where: str) -> Iterator[str]:
+    hopeful = [node for node in cluster.nodes if node.is_intact or node.role == "down"]
+    if failed := [node.id for node in cluster.nodes if node.role == "failed"]:
+        yield f"End the simulated failure of {numbered('node', failed)}, with Recover on the Bank page."
+    if len(hopeful) < majority(len(cluster.nodes)):
+        restore = f"{project.command('restore')} FILE {where}"
+        yield f"Most nodes of cluster {cluster.id} lack their data. If that stays so, restore: {restore}"
+    elif learners := [node.id for node in cluster.nodes if node.role != "down" and not node.is_intact]:
+        yield f"Wait for {numbered('node', learners)} to vote. The note says what is missing."
+    elif not cluster.leader and 2 * sum(node.votes for node in cluster.nodes) > len(cluster.nodes):
+        yield f"Cluster {cluster.id} is electing a leader. If that lasts, check its network."
+
+
+def _differences(file: Topology, bank: Survey, options: dict[str, Any]) -> Iterator[str]:
+    path, present = project.shell_path(options["topology"]), bank.topology
+    for cluster in file.clusters:
+        if cluster.id not in present.listed_by_id:
+            init = f"{project.command('init')} {command.bank_option(options)}"
+            yield f"Cluster {cluster.id} is only in {path}. Start its nodes, and form it: {init}"
+    lacking = [f"cluster {each.id}" for each in present.clusters if each.id not in file.listed_by_id]
+    lacking += [
+        f"that cluster {each.id} is retired" for each in present.retired if each.id in file.cluster_by_id
+    ]
+    for node in bank.nodes.values():
+        if (planned := file.nodes.get(node.id)) and planned.life < node.life:
+            lacking.append(f"life {node.life} of node {node.id}")
+        elif planned and planned.life > node.life:
+            yield f"The replacement of node {node.id} is only in {path}. Start it on {planned.host}."
+    if lacking:
+        update = f"{project.command('status')} --topology {path} --output {path}"
+        yield f"{path} does not have {listed(lacking)}. To bring it up to date: {update}"

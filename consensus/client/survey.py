@@ -1,0 +1,128 @@
+"""Asks all nodes how they are. ``status`` prints the result, and other commands judge by it."""
+
+import asyncio
+from collections.abc import Collection
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from consensus.client.admin_client import AdminClient, Status, leaders_in
+from consensus.protocol.messages.node_status import Health, health_of, votes
+from consensus.protocol.topology import Node, Topology
+from consensus.protocol.types import ClusterId, NodeId, majority
+
+TIMEOUT_S: Final = 10.0
+"""How long to wait for a node that is slow, including its TLS handshake."""
+_REDIAL_TIMEOUT_S: Final = 1.5
+"""How long to wait for a node that could not be reached. It may have moved, or be restarting."""
+
+
+class NodeState(msgspec.Struct, frozen=True):
+    """``role`` is the node's role in Paxos, or else ``sealed``, ``failed``, ``unformed`` or ``down``."""
+
+    id: NodeId
+    host: str
+    port: int
+    life: int
+    """The highest life that the bank knows of it. The topology file may plan a later one."""
+    role: str = "down"
+    votes: bool = False
+    is_intact: bool = False
+    """Whether it has a voter's data, even if it is sealed or simulates a failure."""
+    lag: int | None = None
+    history: dict[str, Any] | None = None
+    note: str = ""
+
+
+class ClusterCondition(msgspec.Struct, frozen=True):
+    id: ClusterId
+    state: Health
+    survives: int
+    """How many more of its voters can fail before it stops."""
+    leader: NodeId
+    nodes: list[NodeState]
+
+    def has_majority(self, without: Collection[NodeId] = ()) -> bool:
+        """Whether a majority of its nodes is intact, not counting ``without``."""
+        intact = [node for node in self.nodes if node.is_intact and node.id not in without]
+        return len(intact) >= majority(len(self.nodes))
+
+
+class Survey(NamedTuple):
+    bank: str
+    topology: Topology
+    """The bank's own list of clusters, with the addresses of its replaced nodes."""
+    clusters: list[ClusterCondition]
+
+    @property
+    def nodes(self) -> dict[NodeId, NodeState]:
+        return {node.id: node for cluster in self.clusters for node in cluster.nodes}
+
+    @property
+    def is_silent(self) -> bool:
+        return all(node.role == "down" for node in self.nodes.values())
+
+    @property
+    def state(self) -> Health:
+        states = {cluster.state for cluster in self.clusters}
+        return "stopped" if "stopped" in states else "degraded" if "degraded" in states else "healthy"
+
+
+async def survey(admin: AdminClient) -> Survey:
+    """Raises OperatorError or SecretError if the nodes have another protocol or secret."""
+    topology = await admin.follow()
+
+    async def ask(node: NodeId) -> Status | None:
+        timeout_s = _REDIAL_TIMEOUT_S if admin.operator(node).failure else TIMEOUT_S
+        status: Status | None = await admin.ask_one(node, "status", timeout_s=timeout_s)
+        return status
+
+    replies = zip(topology.nodes, await asyncio.gather(*map(ask, topology.nodes)), strict=True)
+    # If none has answered, ``statuses`` raises an error that names the cause, where it knows one.
+    answers = {node: reply for node, reply in replies if reply} or await admin.statuses(timeout_s=0)
+    statuses = {node: each for node, each in answers.items() if not _stranger(node, each, admin.bank)}
+    leaders, clusters = leaders_in(statuses), []
+
+    def state_of(node: Node) -> NodeState:
+        life = max((each["lives"].get(str(node.id), 0) for each in statuses.values()), default=0)
+        if node.id in statuses:
+            return _answering(node, life, statuses[node.id])
+        note = _stranger(node.id, answers[node.id], admin.bank) if node.id in answers else ""
+        note = note or admin.operator(node.id).failure or "it does not answer"
+        return NodeState(node.id, node.host, node.port, life, note=note)
+
+    for cluster in topology.clusters:
+        nodes, leader = list(map(state_of, cluster.nodes)), leaders.get(cluster.id, 0)
+        voters = sum(node.votes for node in nodes)
+        state, survives = health_of(len(nodes), voters, leader), max(0, voters - majority(len(nodes)))
+        clusters.append(ClusterCondition(cluster.id, state, survives, leader, nodes))
+    return Survey(admin.bank, topology, clusters)
+
+
+def _stranger(node: NodeId, status: Status, bank: str) -> str:
+    if bank and status["bank"] not in ("", bank):
+        return f"a node of bank {status['bank']} answers at its address"
+    return "" if status["node"] == node else f"node {status['node']} answers at its address"
+
+
+def _answering(node: Node, life: int, status: Status) -> NodeState:
+    role = status["role"]
+    if status["state"] != "up":
+        role = status["state"]
+    elif status["sealed"]:
+        role = "sealed"
+    elif not status["formed"] and not node.life:
+        role = "unformed"
+    is_admitted = status["formed"] and not status["shut_out"]
+    return NodeState(
+        node.id,
+        node.host,
+        node.port,
+        life,
+        role,
+        votes=is_admitted and votes(status["state"], status["role"]),
+        is_intact=is_admitted and not status["learner"],
+        lag=status["lag"],
+        history=status["history"],
+        note=status["note"],
+    )

@@ -1,0 +1,257 @@
+"""The operator's commands, with wrong nodes, stale files and second runs, beside a node that is lost."""
+
+import argparse
+import asyncio
+import json
+import shutil
+
+import pytest
+from msgspec.structs import replace as changed
+
+from consensus.cli import certificates, grow, init, replace, retire, status
+from consensus.cli.common import topology_edit
+from consensus.cli.common.command import UsageError
+from consensus.client.formation import FormationError, form
+from consensus.client.sealing import Sealing
+from consensus.net.secret import SECRET_VARIABLE
+from consensus.protocol import topology_file
+from consensus.protocol.topology import Timings
+from consensus.protocol.topology_hosts import generate_hosts
+from tests.virtual.bank import SECRET, Setup, on_virtual_bank, until
+from tests.virtual.test_cluster_list import start_with
+from tests.virtual.test_heirs import TRIOS, lose_disk, pay
+from tests.virtual.test_history_backups import named
+
+pytestmark = pytest.mark.long
+TWO = Setup(clusters=2, accounts=20)
+ENTRIES = {status: status._run, replace: replace.run, grow: grow.run, retire: retire._run}
+
+
+@pytest.fixture(autouse=True)
+def secret(monkeypatch):
+    monkeypatch.setenv(SECRET_VARIABLE, SECRET)
+
+
+async def run(command, path, *words):
+    command.add_arguments(parser := argparse.ArgumentParser())
+    return await ENTRIES[command](vars(parser.parse_args(["--topology", str(path), *map(str, words)])))
+
+
+async def in_use(bank, lost=()):
+    """Pay, lose some nodes with their disks, and return a topology file and a copy that will go stale."""
+    await named(bank)
+    async with bank.client(raises=True) as client:
+        await client.transfer(1, 11, 5)
+    await bank.caught_up()
+    for node in lost:
+        bank.kill(node), bank.wipe(node)
+    await asyncio.sleep(1)
+    paths = bank.folder / "nodes.yaml", bank.folder / "stale.yaml"
+    for path in paths:
+        path.write_text(topology_file.dump(bank.topology))
+    return paths
+
+
+async def start_replacement(bank, path, node):
+    bank.topology = topology_file.load(path)
+    bank.start(node)
+    await until(lambda: node in bank.nodes and not bank.nodes[node].replica.acceptor.learner, every_s=0.01)
+    await asyncio.sleep(2)
+
+
+async def has_its_data(bank):
+    async with bank.client() as client:
+        return await client.balances([1, 11]) == {1: 95, 11: 105}
+
+
+async def shown(path, capsys, *words):
+    capsys.readouterr()
+    code = await run(status, path, "--json", *words)
+    document = json.loads(capsys.readouterr().out)
+    nodes = {node["id"]: node for cluster in document["clusters"] for node in cluster["nodes"]}
+    return (
+        code,
+        [(each["state"], each["survives"]) for each in document["clusters"]],
+        nodes,
+        document["advice"],
+    )
+
+
+# --- status ----------------------------------------------------------------------------------------
+
+
+@on_virtual_bank(TWO)
+async def test_status_follows_a_cluster_from_healthy_to_the_loss_of_its_majority(bank, capsys):
+    path, _ = await in_use(bank)
+    code, clusters, nodes, advice = await shown(path, capsys)
+    assert (code, clusters, advice) == (0, [("healthy", 1)] * 2, [])
+    assert [nodes[id]["role"] for id in (1, 2, 3)] == ["leader", "follower", "follower"]
+    bank.kill(3)
+    code, clusters, nodes, advice = await shown(path, capsys)
+    assert (code, clusters, nodes[3]["role"]) == (1, [("degraded", 0), ("healthy", 1)], "down")
+    assert "replace 3 --topology" in advice[-1]
+    bank.kill(2)
+    code, clusters, _, advice = await shown(path, capsys)
+    assert (code, clusters[0]) == (3, ("stopped", 0)) and "replace" not in str(advice)
+    for node in (2, 3):
+        bank.wipe(node), bank.start(node)
+    await asyncio.sleep(2)
+    code, _, _, advice = await shown(path, capsys)
+    assert code == 3 and "restore FILE" in advice[-1]
+    for node in list(bank.nodes):
+        bank.kill(node)
+    assert await run(status, path) == 3 and "No node answers" in capsys.readouterr().out
+
+
+@on_virtual_bank(TWO)
+async def test_status_names_what_a_file_lacks_and_writes_the_present_topology(bank, capsys):
+    path, stale = await in_use(bank, lost=[3])
+    await run(replace, path, 3, "--port", 7203)
+    assert "replacement of node 3 is only in" in (await shown(path, capsys))[3][-1]
+    await start_replacement(bank, path, 3)
+    code, _, nodes, [advice] = await shown(stale, capsys)
+    assert (code, nodes[3]["port"], nodes[3]["life"]) == (0, 7203, 1) and "life 1 of node 3" in advice
+    await shown(stale, capsys, "--output", stale)
+    assert stale.read_text() == path.read_text() and (await shown(stale, capsys))[3] == []
+
+
+# --- replace ---------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(("lost", "named_nodes"), [([3], [2]), ([3], [2, 3]), ([], [1, 2]), ([3], [4, 1])])
+@on_virtual_bank(TWO)
+async def test_replacing_the_wrong_nodes_is_refused_unless_forced(bank, lost, named_nodes):
+    path, stale = await in_use(bank, lost)
+    with pytest.raises(UsageError, match=r"cluster 1 has no majority.*--force"):
+        await run(replace, path, *named_nodes)
+    assert path.read_text() == stale.read_text() and await has_its_data(bank)
+    assert await run(replace, path, *named_nodes, "--force") == 0
+    assert {topology_file.load(path).nodes[node].life for node in named_nodes} == {1}
+
+
+@on_virtual_bank(TWO)
+async def test_a_node_whose_replacement_has_not_started_yet_is_no_voter(bank):
+    path, _ = await in_use(bank)
+    await run(replace, path, 2)
+    with pytest.raises(UsageError, match="node 2: being replaced"):
+        await run(replace, path, 3)
+
+
+@on_virtual_bank(TWO)
+async def test_sealed_nodes_count_as_voters(bank):
+    path, _ = await in_use(bank, lost=[3])
+    async with bank.admin() as admin:
+        sealing = Sealing(bank.topology, admin.call, "A reset")
+
+        async def interrupt():
+            raise KeyError
+
+        sealing.when_sealed = interrupt
+        with pytest.raises(KeyError):
+            await admin.begin_anew(sealing, 5)
+    assert bank.nodes[1].status()["sealed"]
+    assert await run(replace, path, 3) == 0
+
+
+@on_virtual_bank(TWO)
+async def test_a_silent_bank_is_replaced_only_by_force(bank):
+    path, _ = await in_use(bank, lost=range(1, 7))
+    with pytest.raises(UsageError, match=r"no node.*--force"):
+        await run(replace, path, 3)
+    assert await run(replace, path, 3, "--force") == 0
+
+
+@on_virtual_bank(TWO)
+async def test_a_repeat_raises_no_life_and_a_stale_file_makes_no_twin(bank):
+    path, stale = await in_use(bank, lost=[3])
+    old = stale.read_text()
+    for _ in range(2):
+        await run(replace, path, 3, "--port", 7203)
+    await start_replacement(bank, path, 3)
+    for file in (path, stale):
+        await run(replace, file, 3, "--port", 7203)
+        assert topology_file.load(file).nodes[3].life == 1
+    bank.kill(3), bank.wipe(3)
+    for node in (1, 2, 4, 5, 6):  # they forget the replacement's address, but not its life
+        bank.kill(node)
+    for node in (1, 2, 4, 5, 6):
+        start_with(bank, TWO.topology(), node)
+    await asyncio.sleep(2)
+    stale.write_text(old)
+    await run(replace, stale, 3, "--port", 7303)
+    assert topology_file.load(stale).nodes[3].life == 2
+    await start_replacement(bank, stale, 3)
+    assert await has_its_data(bank)
+
+
+@pytest.mark.parametrize("is_down", [False, True])
+@on_virtual_bank(TRIOS)
+async def test_the_last_copy_of_some_history_is_not_replaced(bank, is_down, monkeypatch):
+    await pay(bank)
+    (path := bank.folder / "nodes.yaml").write_text(topology_file.dump(bank.topology))
+    with monkeypatch.context() as patch:
+        patch.setattr("consensus.node.history_filling.Filling._fill_from", lambda *_: asyncio.sleep(0))
+        for node in (1, 2):
+            await lose_disk(bank, node)
+        if is_down:
+            bank.kill(3)
+        with pytest.raises(UsageError, match=r"node 3 .* the last copy .*--force"):
+            await run(replace, path, 3)
+    if is_down:
+        bank.start(3)
+    await asyncio.sleep(5)
+    assert await run(replace, path, 3) == 0
+
+
+# --- grow, init, retire and certificates -----------------------------------------------------------
+
+
+@on_virtual_bank(TWO)
+async def test_growing_and_retiring_twice_and_from_a_stale_file(bank, capsys):
+    path, stale = await in_use(bank, lost=[3])
+    old = stale.read_text()
+    for _ in range(2):
+        await run(grow, path, "--hosts", "127.0.0.1")
+    assert "Cluster 3 is only in" in (await shown(path, capsys))[3][-1]
+    bank.topology = topology_file.load(path)
+    bank.start(7)
+    for _ in range(2):
+        assert await init._form_bank(path, 5) == 0
+    await run(grow, stale, "--hosts", "127.0.0.1")
+    assert list(topology_file.load(stale).cluster_by_id) == [1, 2, 3]
+    stale.write_text(old)
+    await run(grow, stale, "--hosts", "127.0.0.1,127.0.0.1")
+    assert topology_file.load(stale).cluster_by_id[4].members == (8, 9)
+    stale.write_text(old)
+    with pytest.raises(UsageError, match="no cluster 9"):
+        await run(retire, stale, 9, "--into", 3)
+    for file in (stale, stale, path):
+        assert await run(retire, file, 2, "--into", 3) == 0
+        assert list(topology_file.load(file).cluster_by_id) == [1, 3]
+    for node in (4, 5, 6):
+        bank.kill(node)
+    assert await init._form_bank(path, 0) == 0 and await has_its_data(bank)
+
+
+@on_virtual_bank(Setup(clusters=1, accounts=10, init=True))
+async def test_init_refuses_hosts_with_other_timeouts(bank):
+    await until(lambda: len(bank.nodes) == 3)
+    bank.kill(3)
+    start_with(bank, changed(bank.topology, timings=Timings(election_max_ms=900)), 3)
+    await asyncio.sleep(1)
+    with pytest.raises(FormationError, match="node 3 started with another topology"):
+        await form(bank.topology, SECRET)
+
+
+async def test_commands_edit_the_original_and_use_the_clients_certificates(tmp_path, monkeypatch):
+    monkeypatch.delenv(SECRET_VARIABLE)
+    path, copy = tmp_path / "nodes.yaml", tmp_path / "hosts/client/nodes.yaml"
+    path.write_text(topology_file.dump(bank := generate_hosts(["127.0.0.1", "127.0.0.2", "127.0.0.3"])))
+    options = {"topology": path, "output": tmp_path / "hosts", "days": 1}
+    assert certificates.main(options) == 0
+    assert topology_edit.access(path) == topology_edit.access(copy)
+    await retire._record(topology_edit.original(copy), bank.with_retired(1, 3))
+    assert certificates.main(options) == 0
+    assert list(topology_file.load(copy).cluster_by_id) == [2, 3]
+    elsewhere = shutil.copytree(copy.parent, tmp_path / "etc") / copy.name
+    assert topology_edit.original(elsewhere) == elsewhere
