@@ -50,6 +50,7 @@ from bankweb.orchestration import start_over
 from bankweb.orchestration.actions import LinkFaultsAtConnection, SealsLeftBehind
 from bankweb.orchestration.clocks import clocks
 from bankweb.orchestration.consumers import WorkerConsumer
+from bankweb.orchestration.happenings import Happenings
 from bankweb.orchestration.node_connections import connections, run_at_first_connection
 from bankweb.redistribution import owners
 from bankweb.redistribution.last_traffic import keeper
@@ -132,6 +133,7 @@ live_feed()
 steps.steps()
 owners.watch()
 keeper()
+connections().listeners.append(Happenings())
 connections().listeners.append(LinkFaultsAtConnection())
 connections().listeners.append(SealsLeftBehind())
 gateway.bulk_hindrance = lost_keys.hindrance

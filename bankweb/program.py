@@ -20,7 +20,7 @@ HIDDEN_COMMANDS: Final = frozenset({"runbank", "runserver", "runsite"})
 """Commands not listed in the help: the first two appear as ``run``, and ``runsite`` is internal."""
 HELP_WORDS: Final = ("--help", "-h", "help")
 HELP_GROUPS: Final = {
-    "Start with these": (RUN, "status", "bankshell", "testset", "scenario", "bench"),
+    "Start with these": (RUN, "status", "user", "bankshell", "testset", "scenario", "bench"),
     "Teach and mark": ("report", "mark", "judge", "maelstrom"),
     "Check for faults": ("verify", "simulate", "check-history"),
     "Place accounts": ("redistribute", "partition", "retire"),

@@ -22,8 +22,8 @@ _log = logging.getLogger(__name__)
 WAIT_S: Final = 1.0
 """How long an HTTP response waits for a write to the log. A slower write continues in the background."""
 _PRUNE_EVERY_ROWS = 1_000
-_ROUTINE: Final = Q(command__in=("batch", "bulk")) | Q(actor="automatic")
-"""Selects the frequent actions: batches, bulks, and automatic redistributions.
+_ROUTINE: Final = Q(command__in=("batch", "bulk", "saw-node-lost", "saw-node-back")) | Q(actor="automatic")
+"""Selects the frequent actions: batches, bulks, nodes that come and go, and automatic redistributions.
 
 They have their own limit on rows, so that they do not push other actions out of the log.
 """

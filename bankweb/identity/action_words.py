@@ -36,6 +36,13 @@ _DEEDS: Final = {
     "redistribution-plan": "planned to move {moves} accounts",
     "redistribution-apply": "began to move {moves} accounts",
     "redistribution-rollback": "began to take {moves} moves back",
+    "saw-node-lost": "lost touch with node {node} on {host}",
+    "saw-node-back": "saw node {node} come back",
+    "saw-node-replaced": "saw that node {node} was replaced, by life {life} on {host}",
+    "saw-cluster-added": "saw that cluster {cluster} was added",
+    "saw-cluster-retired": "saw that cluster {cluster} was retired into cluster {into}",
+    "saw-reset": "saw that the bank was reset",
+    "saw-restore": "saw that the bank was restored from a backup",
 }
 _REQUESTS: Final = {
     "link": "change links between nodes",

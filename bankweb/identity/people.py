@@ -19,7 +19,7 @@ from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.views.decorators.http import require_http_methods, require_POST
 
-from bankweb.identity import action_log
+from bankweb.identity import action_log, personal_tokens
 from bankweb.identity.action_log import actor_of
 from bankweb.identity.action_words import deed_of, remark_on
 from bankweb.identity.models import Action
@@ -173,3 +173,31 @@ def _store(user: Any, role: Role, password: str = "") -> None:
         for group_role in GROUP_ROLES:
             group, _ = Group.objects.get_or_create(name=group_role.name.lower())
             (user.groups.add if role == group_role else user.groups.remove)(group)
+
+
+@transaction.atomic
+def admit(name: str, role: Role, days: int, actor: str) -> str:
+    """Return a new token of the user ``name``, who is added without a password if need be.
+
+    Raises ValidationError if the name or ``days`` is invalid, or if the user has another role.
+    """
+    if not 1 <= days <= personal_tokens.DAYS_MAX:
+        raise forms.ValidationError(f"--days: must be 1–{personal_tokens.DAYS_MAX}, not {days}")
+    if name.lower() == settings.BANK_ACTOR:
+        raise forms.ValidationError(f"the name {name} stands for the bank's token")
+    user = people().filter(username__iexact=name).first()
+    if user is None:
+        user = people().model(username=name, is_active=False)
+        user.set_unusable_password()
+        user.full_clean()
+    if _awaits_password(user):
+        _store(user, role)
+        action_log.entry(actor, "person", {"name": user.username, "role": role.name.lower()}, "ok")[1].save()
+    elif (present := role_of(user)) != role:
+        has = f"is {present.phrase}" if present else "has no access"
+        raise forms.ValidationError(f"{user.username} {has}, not {role.phrase}; change that under People")
+    if len(personal_tokens.valid_tokens_of(user)) >= personal_tokens.TOKENS_MAX:
+        raise forms.ValidationError(f"{user.username} has {personal_tokens.TOKENS_MAX} tokens already")
+    title = f"for {user.username}"
+    action_log.entry(actor, "token", {"name": title, "days": days}, "ok")[1].save()
+    return personal_tokens.make(user, title, days)

@@ -45,10 +45,11 @@ async def standings() -> dict[ClusterId, Standing]:
     reports = _reports_with_data()
     sizes = await _sizes()
     is_known = bool(reports) and (_move_count() > 0 or not any(report.get("epoch") for report in reports))
-    return {
-        cluster: Standing(accounts, await _state(cluster, accounts), is_known)
-        for cluster, accounts in sizes.items()
+    found = {
+        cluster: Standing(size, await _state(cluster, size), is_known) for cluster, size in sizes.items()
     }
+    # The site may have heard of a retirement while it waited for the nodes.
+    return {cluster: each for cluster, each in found.items() if cluster in topology().cluster_by_id}
 
 
 def _reports_with_data() -> list[dict[str, Any]]:
@@ -161,7 +162,8 @@ async def _doubt_about(dead: ClusterId, others: set[ClusterId]) -> str:
 
 
 async def _ask_leader(cluster: ClusterId, command: str, **arguments: Any) -> Any:
-    leader = cluster_row(topology().cluster_by_id[cluster]).leader
+    serving = topology().cluster_by_id.get(cluster)
+    leader = cluster_row(serving).leader if serving else 0
     return await connections().ask(leader, command, **arguments) if leader else None
 
 

@@ -21,6 +21,7 @@ from consensus.redistribution.mover import ABORTED
 
 POLL_S: Final = 0.2
 RETRY_S: Final = 1.0
+LAST_STEPS_S: Final = 30.0
 RESUMED_BY: Final = "resizing"
 """The name that the action log shows in place of a user's when a restarted site resumes a resizing."""
 
@@ -43,11 +44,20 @@ class Resizing:
         """
         if cluster not in topology().listed_by_id:
             raise Problem("not_found", f"there is no cluster {cluster}")
+        await self._wait_for_last_steps()
         self._actor, self._drain = actor, None
         try:
             return await growth.add_in_place_of(cluster, size, actor)
         finally:  # also if the caller has left
             await self.resume()
+
+    async def _wait_for_last_steps(self) -> None:
+        """A resizing looks finished once its old cluster is retired, but that cluster's nodes still run."""
+        await self.resume()
+        if self._task is not None:
+            resizing = (await processes.fresh_growth()).resizing
+            if resizing is None or resizing[0] not in topology().cluster_by_id:
+                await asyncio.wait([self._task], timeout=LAST_STEPS_S)
 
     async def drain(self) -> Redistribution | None:
         """Wait until the resizing has started to drain the old cluster, and return that redistribution.

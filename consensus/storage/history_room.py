@@ -15,6 +15,9 @@ from itertools import accumulate
 from pathlib import Path
 from typing import Final
 
+import msgspec
+
+from consensus.protocol.cluster_list import ClusterList
 from consensus.protocol.topology import Limits
 from consensus.storage import database
 from consensus.storage.files import Files
@@ -129,10 +132,19 @@ class Room:
         return limits.checkpoint_bytes + 2 * limits.segment_bytes + self.checkpoint_bytes() + SPARE_BYTES
 
     def _nodes_on_disk(self) -> int:
-        """How many nodes have their folders beside this node's, on the same disk. Each needs its reserve."""
+        """How many nodes have their folders beside this node's, on the same disk. Each needs its reserve.
+
+        Retired nodes do not count, since they write no more.
+        """
         own = self._incarnation.parent
         disk = own.stat().st_dev
-        return max(1, sum(each.is_dir() and each.stat().st_dev == disk for each in own.parent.glob("node-*")))
+        folders = {
+            each.name for each in own.parent.glob("node-*") if each.is_dir() and each.stat().st_dev == disk
+        }
+        with suppress(FileNotFoundError, msgspec.DecodeError):  # a start reports a damaged list
+            listed = msgspec.json.decode((self._incarnation / "clusters.json").read_bytes(), type=ClusterList)
+            folders -= {f"node-{node}" for each in listed if each.retired_into for node in each.members}
+        return max(1, len(folders))
 
     def _floor(self) -> int | None:
         return max(self._floor_files(), default=None)

@@ -313,7 +313,8 @@ class Growth:
         further = (cluster for cluster in listed.retired if cluster.id not in file.listed_by_id)
         before = file.with_clusters([*file.listed, *further])
         hosts = [before.clusters[0].nodes[0].host] * size
-        all_ports = [node.port for node in before.nodes.values()] + ports.free_ports(len(hosts), hosts[0])
+        used = {node.port for node in before.listed_nodes.values()}
+        all_ports = [node.port for node in before.nodes.values()] + ports.free_ports(size, hosts[0], used)
         topology = topology_file.with_ports(with_new_cluster(before, hosts), all_ports)
         added = [
             *self._added,

@@ -6,7 +6,9 @@ import random
 import socket
 import sys
 import tempfile
+from collections.abc import Collection
 from contextlib import ExitStack
+from itertools import chain, filterfalse
 from pathlib import Path
 from typing import IO, Final
 
@@ -14,6 +16,7 @@ _LOWEST_PORT: Final = 15_000
 _EPHEMERAL_START_DEFAULT: Final = 32_768
 _CANDIDATE_PORTS_MIN: Final = 1_000
 _TRIES_PER_PORT: Final = 200
+_NEAR_PORTS: Final = 1_000
 _CLAIMS_MAX: Final = 100
 _claims: dict[int, IO[bytes] | socket.socket] = {}
 """For each port that this process has reserved with :func:`claim`, the claim's socket or lock file."""
@@ -23,8 +26,8 @@ class PortBusyError(OSError):
     """The port cannot be used; the text says why."""
 
 
-def free_ports(count: int, host: str = "127.0.0.1") -> list[int]:
-    """Return ``count`` different ports that are free now.
+def free_ports(count: int, host: str = "127.0.0.1", beside: Collection[int] = ()) -> list[int]:
+    """Return ``count`` different ports that are free now, if possible the next ones after ``beside``.
 
     The ports are below the ephemeral range, from which the kernel picks the ports of outgoing connections.
     Otherwise such a connection could occupy a node's port while the node is down.
@@ -36,12 +39,11 @@ def free_ports(count: int, host: str = "127.0.0.1") -> list[int]:
         OSError: there are too few free ports, or ``host`` is not an address of this machine.
     """
     candidates = range(_LOWEST_PORT, _first_ephemeral_port())
+    near = range(min(beside), min(min(beside) + _NEAR_PORTS, candidates.stop)) if beside else ()
+    drawn = (random.choice(candidates) for _ in range(count * _TRIES_PER_PORT))
     with ExitStack() as listeners:
         ports: list[int] = []
-        for _ in range(count * _TRIES_PER_PORT):
-            if len(ports) == count:
-                return ports
-            port = random.choice(candidates)
+        for port in filterfalse(beside.__contains__, chain(near, drawn)):
             try:
                 listeners.enter_context(_listen(host, port))
             except OSError as error:
@@ -50,6 +52,8 @@ def free_ports(count: int, host: str = "127.0.0.1") -> list[int]:
             else:
                 if port not in _claims and claim(port):
                     ports.append(port)
+                if len(ports) == count:
+                    return ports
     raise OSError(
         errno.EADDRINUSE, f"cannot find {count} free ports between {candidates.start} and {candidates.stop}"
     )

@@ -31,6 +31,7 @@ async def watch(bank: LocalBank, stop_node: Callable[[NodeId], Awaitable[None]],
                         await until_needless(admin, cluster.id)
                         _record(bank, admin.topology.listed_by_id[cluster.id], report)
                         await asyncio.gather(*map(stop_node, cluster.members))
+                        await asyncio.gather(*(admin.operator(node).close() for node in cluster.members))
                         report(f"cluster {cluster.id} is retired, and its nodes have stopped")
 
 

@@ -57,7 +57,7 @@ def test_every_command_is_tried_here_or_leaves_a_running_bank_to_its_clients():
         *("bankshell", "bench", "scenario", "testset", "report"),  # clients, and ``reset``
         "unseal",  # changes only sealed nodes; tests/virtual/test_minorities.py tries it beside a reset
         "retire",  # cannot be undone; tests/virtual/test_retiring*.py kill it, and try it beside others
-        "status",  # only reads
+        *("status", "user"),  # one only reads, and the other talks to no node
         "history",  # only reads; tests/virtual/test_export.py tries it beside a reset
         *("verify", "simulate", "judge", "maelstrom", "mark", "partition", "check-history"),  # need no bank
     }

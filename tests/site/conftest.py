@@ -124,6 +124,9 @@ async def site(
     monkeypatch.setattr("bankweb.manual.views.PATIENCE_S", None)
     from bankweb import asgi
 
+    # Only the first test has the listeners that the import adds. This one would write into its action log.
+    listeners = node_connections.connections().listeners
+    listeners[:] = [each for each in listeners if not isinstance(each, asgi.Happenings)]
     monkeypatch.setattr(runs, "bank_factory", FakeBench.open)
     monkeypatch.setattr(runs, "live_bank_factory", FakeBench.open)
     live.live_feed()

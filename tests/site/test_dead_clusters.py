@@ -128,3 +128,19 @@ async def test_a_paused_move_out_of_a_dropped_cluster_ends_with_its_bank(nodes, 
         view.status = {}
     await restart_site()
     assert (await nodes.ended(row["id"]))["status"] == "aborted"
+
+
+async def test_the_clusters_are_listed_if_one_retires_during_the_request(nodes, monkeypatch):
+    from bankweb.orchestration import bank
+    from bankweb.redistribution import clusters
+
+    async def count_and_retire():
+        counted = await count()
+        bank._bank().topology = bank.topology().with_retired(3, 1)
+        return counted
+
+    await nodes.run("clusters/3/drain")
+    clusters.drains().known_drained.clear()
+    count = clusters._sizes
+    monkeypatch.setattr(clusters, "_sizes", count_and_retire)
+    assert [row["id"] for row in (await nodes.site.get("/api/clusters/")).json["results"]] == [1, 2]

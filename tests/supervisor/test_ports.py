@@ -1,5 +1,6 @@
 """Finding free ports, reporting busy ports, and recognizing the addresses of this machine."""
 
+import contextlib
 import random
 import socket
 import subprocess
@@ -55,3 +56,9 @@ def test_address_of_another_machine_is_not_local() -> None:
     assert not ports.is_local("192.0.2.1")  # reserved for documentation by RFC 5737
     with pytest.raises(ports.PortBusyError, match="this machine has no such address"):
         ports.require_free("192.0.2.1", 9)
+
+
+def test_further_ports_are_the_next_free_ones(monkeypatch) -> None:
+    monkeypatch.setattr(ports, "_listen", lambda host, port: contextlib.nullcontext())
+    monkeypatch.setattr(ports, "claim", lambda port: port != 7105)
+    assert ports.free_ports(3, beside={7101, 7102, 7103, 20_000}) == [7104, 7106, 7107]

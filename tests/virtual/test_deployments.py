@@ -2,8 +2,11 @@
 
 import argparse
 import asyncio
+import dataclasses
 import json
 import shutil
+from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 from msgspec.structs import replace as changed
@@ -13,10 +16,12 @@ from consensus.cli.common import topology_edit
 from consensus.cli.common.command import UsageError
 from consensus.client.formation import FormationError, form
 from consensus.client.sealing import Sealing
+from consensus.net import sockets
 from consensus.net.secret import SECRET_VARIABLE
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Timings
 from consensus.protocol.topology_hosts import generate_hosts
+from consensus.supervisor import retired_nodes
 from tests.virtual.bank import SECRET, Setup, on_virtual_bank, until
 from tests.virtual.test_cluster_list import start_with
 from tests.virtual.test_heirs import TRIOS, lose_disk, pay
@@ -185,9 +190,10 @@ async def test_a_repeat_raises_no_life_and_a_stale_file_makes_no_twin(bank):
 
 
 @pytest.mark.parametrize("is_down", [False, True])
-@on_virtual_bank(TRIOS)
+@on_virtual_bank(dataclasses.replace(TRIOS, limits={"checkpoint_slots": 4, "retain_slots": 1}))
 async def test_the_last_copy_of_some_history_is_not_replaced(bank, is_down, monkeypatch):
-    await pay(bank)
+    for _ in range(5):
+        await pay(bank)
     (path := bank.folder / "nodes.yaml").write_text(topology_file.dump(bank.topology))
     with monkeypatch.context() as patch:
         patch.setattr("consensus.node.history_filling.Filling._fill_from", lambda *_: asyncio.sleep(0))
@@ -255,3 +261,29 @@ async def test_commands_edit_the_original_and_use_the_clients_certificates(tmp_p
     assert list(topology_file.load(copy).cluster_by_id) == [2, 3]
     elsewhere = shutil.copytree(copy.parent, tmp_path / "etc") / copy.name
     assert topology_edit.original(elsewhere) == elsewhere
+
+
+@on_virtual_bank(TWO)
+async def test_the_folders_of_retired_nodes_need_no_reserve(bank):
+    path, _ = await in_use(bank)
+    room = bank.nodes[4].engine.history.files.room
+    assert room._nodes_on_disk() == 6
+    await run(retire, path, 1, "--into", 2)
+    assert room._nodes_on_disk() == 3
+
+
+@on_virtual_bank(TWO)
+async def test_the_supervisor_does_not_dial_the_retired_nodes_that_it_has_stopped(bank, monkeypatch):
+    async def stop(node):
+        bank.kill(node)
+
+    path, _ = await in_use(bank)
+    local, lines = SimpleNamespace(topology=bank.topology, secret=SECRET, folder=Mock()), []
+    watching = asyncio.create_task(retired_nodes.watch(local, stop, lines.append))
+    await run(retire, path, 1, "--into", 2)
+    await until(lambda: lines, every_s=0.1)
+    await asyncio.sleep(11)  # the other nodes give up at their next check
+    monkeypatch.setattr(sockets, "connect", dial := Mock(side_effect=ConnectionRefusedError))
+    await asyncio.sleep(10)
+    watching.cancel()
+    assert dial.call_args_list == []
