@@ -5,6 +5,7 @@ It asks the nodes, and needs no site. The exit status is 0 if the bank is health
 """
 
 import argparse
+import os
 import sys
 from collections import defaultdict
 from collections.abc import Iterator
@@ -55,6 +56,7 @@ async def _run(options: dict[str, Any]) -> int:
     if options["output"] and not bank.is_silent:
         source = topology_edit.read(options["topology"] or Path(options["bank"], "nodes.yaml"))
         write_durably(options["output"], topology_file.dump(topology_edit.updated(source, bank.topology)))
+        advice.append(f"{options['output']} has the present topology. Give it to the hosts and programs.")
     elif options["topology"] and not bank.is_silent:
         advice += _differences(file, bank, options)
     if options["json"]:
@@ -116,7 +118,8 @@ def _advice_for_down_nodes(bank: Survey, options: dict[str, Any]) -> Iterator[st
             yield f"Restart {numbered('node', ids)} on the Bank page, or see the logs in {folder / 'logs'}."
             continue
         yield f"Start {numbered('node', ids)} on {host}."
-        if all(cluster.has_majority() for cluster in bank.clusters):
+        is_pod = "KUBERNETES_SERVICE_HOST" in os.environ  # a pod keeps its address, and is never replaced
+        if all(cluster.has_majority() for cluster in bank.clusters) and not is_pod:
             replace = f"{project.command('replace')} {' '.join(map(str, sorted(ids)))}"
             yield f"If that host is lost: {replace} {command.bank_option(options)} --host NEW"
 
@@ -150,5 +153,6 @@ def _differences(file: Topology, bank: Survey, options: dict[str, Any]) -> Itera
         elif planned and planned.life > node.life:
             yield f"The replacement of node {node.id} is only in {path}. Start it on {planned.host}."
     if lacking:
-        update = f"{project.command('status')} --topology {path} --output {path}"
-        yield f"{path} does not have {listed(lacking)}. To bring it up to date: {update}"
+        source = project.shell_path(topology_edit.original(options["topology"]))
+        update = f"{project.command('status')} --topology {source} --output {source}"
+        yield f"{path} does not have {listed(lacking)}. To bring {source} up to date: {update}"
