@@ -17,7 +17,10 @@ def by_rest(path):
 
 
 def by_load(path):
-    listed = payments.read(path)
+    try:
+        listed = payments.read(path)
+    except getattr(payments, "DoubtError", ()):  # about times or notes; earlier releases paid those unasked
+        listed = payments.read(path, payments.Choice(all_rows=True))
     return zip(listed.senders, listed.receivers, listed.amounts, strict=True)
 
 

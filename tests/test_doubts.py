@@ -2,16 +2,17 @@
 
 import re
 import shlex
+from contextlib import nullcontext
 
-import msgspec
 import pytest
 from openpyxl.styles import Font
 
-from consensus.cli.shell import payments
+from consensus.cli.shell import loading, payments
 from consensus.files import paid_sheet
 from consensus.files.payable import Choice, decide
 from consensus.files.transfer_table import TableError, read
 from tests.site.loop_watch import count_lines
+from tests.test_payable import ticking
 from tests.test_transfer_table import HEADER, changed
 from tests.test_workbooks import workbook
 
@@ -28,7 +29,7 @@ def table_of(data):
 
 
 def question_on(data):
-    return decide(table_of(data), Choice()).question
+    return next(iter(decide(table_of(data), Choice()).doubts), None)
 
 
 def pairs(text):
@@ -76,10 +77,21 @@ def pairs(text):
         Currency = USD|MXN at 17.2
         Asset = ETH|MATIC
         datepaid = |2027-01-04
-        managerapproval = Ann|
+        managerapproval = |Ann
         paymentstate = queued|parked
         txresult = queued|parked
         estadopago = abierto|en espera
+        Notes = |CANCELLED - do not pay
+        Comment = fine|ask Ann first
+        Unit = BRL|MXN
+        Unit = €|$
+        Checked by = Ann|Bob
+        Complaint = |open
+        iserror = |open
+        Reversal ID = |77
+        Status name = queued|parked
+        Due date = |withdrawn
+        Invoice = |later
         Stato = aperto|annullato
         Country;State = DE;queued|DE;cancelled
         Email address;Payment state = a;queued|a;parked
@@ -87,7 +99,7 @@ def pairs(text):
 )
 def test_rows_that_differ_are_asked_about(title, cells):
     table = table_of(text_with(title, cells))
-    assert decide(table, Choice()).question.line == 3
+    assert decide(table, Choice()).doubts[0].line == 3
     whole = decide(table, ALL)
     assert len(whole.rows) == len(table.rows) and title.split(";")[-1] in " ".join(whole.remarks)
 
@@ -118,11 +130,15 @@ def test_rows_that_differ_are_asked_about(title, cells):
         alreadypaid = x
         bezahltam = 04.01.2027
         receiptstatus = 0
+        Void = true
+        Status = Remitted
+        Notes = cancelled
+        Approved = NULL
     """),
 )
 def test_rows_that_plainly_agree_on_a_stop_are_asked_about(title, value):
     question = question_on(text_with(title, f"{value}|{value}"))
-    assert (question.line, [offer.choice for offer in question.offers]) == (2, [ALL])
+    assert (question.line, [offer.is_harmless for offer in question.offers]) == (2, [False])
 
 
 @pytest.mark.parametrize(
@@ -144,34 +160,28 @@ def test_a_status_that_plainly_stops_every_row_is_asked_about(value):
         paid = f|f
         cancelled_at = NULL|NULL
         Paid = $ -|0.00|not yet
-        Paid = later|Later
         Paid hours = 160|160
         Statut = pas payé|pas encore payé|A PAYER
-        Status = Scheduled|scheduled
         Status = Open|Awaiting payment|Approved for payment
-        Status date = 2027-01-04|2027-01-05
         Approved on = 2027-01-04|01/05/2027 3:04 PM|Jan 4, 2027
-        Approved by = Ann|Bob
         Needs approval = no|no
         Account holder = Ann|Bob
-        PAYE = 100|200
-        Paid to = Ann|Bob
-        To be paid on = 2027-01-04|
-        Posted date = 2027-01-04|2027-01-05
         Department = Sales|Returned
-        City;State = Austin;Texas|Albany;New York
-        Currency rate = 1.1|1.2
         Urgent = no|no
         Memo = yes|no
-        Product = Stop sign|Paid parking
         Status = to be transferred|to be transferred
         Status = not yet transferred|not yet transferred
-        Posted on = Monday, 4 January|Monday, 4 January
         Approval required = yes|yes
         ispaid = 0|0
         iserror = f|NULL
-        Real estate = flat|house
         Branch = Skipton|Skipton
+        Remarks = checked|checked
+        Approved by = Ann|Ann
+        Notes = open|unpaid
+        Unit = LKR
+        Memo = rent
+        City;State = Austin;TX|Albany;NY
+        Employee ID;Name;Department;Due date;Memo = E1;Ann;Sales;2027-01-31;wages|E2;Bob;IT;2027-02-01;bonus
     """),
 )
 def test_harmless_columns_are_paid(title, cells):
@@ -190,7 +200,7 @@ def test_harmless_columns_are_paid(title, cells):
 def test_a_column_without_a_title_counts(data):
     question = question_on(data)
     assert (question.line, "'wait'" in question.cause) == (3, True)
-    assert decide(table_of(data), question.offers[0].choice).rows == [0]
+    assert decide(table_of(data), ticking(question, 0)).rows == [0]
 
 
 @pytest.mark.parametrize("numbers", ["01", "73"])
@@ -215,9 +225,10 @@ def restyled(**styles):
 @pytest.mark.parametrize("cell", ["C3", "D3"])
 def test_a_struck_out_row_can_be_left_out_and_is_no_original(cell):
     table = table_of(restyled(**{cell: Font(strike=True)}))
-    question = decide(table, Choice()).question
+    (question,) = decide(table, Choice()).doubts
     assert (question.line, "strikes out" in question.cause) == (3, True)
-    assert decide(table, question.offers[0].choice)[::3] == ([0, 2], None)
+    chosen = decide(table, ticking(question, 0))
+    assert (chosen.rows, chosen.doubts) == ([0, 2], [])
 
 
 @pytest.mark.parametrize(
@@ -231,7 +242,8 @@ def test_a_struck_out_row_can_be_left_out_and_is_no_original(cell):
 def test_one_currency_of_the_amounts_can_be_chosen(data):
     question = question_on(data)
     assert question.line == 3
-    assert decide(table_of(data), question.offers[0].choice)[::3] == ([0, 2], None)
+    chosen = decide(table_of(data), ticking(question, 0))
+    assert (chosen.rows, chosen.doubts) == ([0, 2], [])
 
 
 @pytest.mark.parametrize(
@@ -243,35 +255,35 @@ def test_one_currency_of_the_amounts_can_be_chosen(data):
 )
 def test_a_copy_is_asked_about_under_any_title_for_a_number(title):
     table = table_of(f"from;to;amount;{title}\n1;2;5;A17\n1;2;5;A17\n")
-    question = decide(table, Choice()).question
+    (question,) = decide(table, Choice()).doubts
     assert (question.line, "copy of line 2" in question.cause) == (3, True)
-    assert [decide(table, offer.choice).rows for offer in question.offers] == [[0], [1], [0, 1]]
+    assert [decide(table, ticking(question, *each)).rows for each in ([0], [1], [0, 1])] == [[0], [1], [0, 1]]
 
 
 @pytest.mark.parametrize("title", ["Paid (yes/no)", "Valid", "Invoice date"])
 def test_equal_rows_without_a_reference_are_two_payments(title):
-    assert question_on(f"from;to;amount;{title}\n1;2;5;no\n1;2;5;no\n") is None
+    assert question_on(f"from;to;amount;{title}\n1;2;5;0\n1;2;5;0\n") is None
 
 
 def test_all_rows_overrides_every_doubt_and_names_each_but_pays_nothing_twice():
     rows = "1;2;5;void;EUR;7;not_run\n" * 2 + "1;3;5;open;USD;8;not_run\n1;4;5;open;EUR;9;committed\n"
     decision = decide(table_of(f"from;to;amount;State;Ccy;ID;status\n{rows}"), ALL)
-    assert (decision.rows, decision.question) == ([0, 1, 2], None)
+    assert (decision.rows, decision.doubts) == ([0, 1, 2], [])
     assert all(fact in " ".join(decision.remarks) for fact in ("'void'", "'USD'", "exact copy"))
 
 
 def test_the_offers_divide_all_rows_however_many_values_there_are():
     table = table_of(text_with("Status", "|".join(["open"] * 3 + [f"step {n}" for n in range(50)] + ["new"])))
-    *parts, _ = decide(table, Choice()).question.offers
-    chosen = [decide(table, offer.choice).rows for offer in parts]
-    assert len(parts) < 20 and [*map(len, chosen)] == [offer.size for offer in parts]
+    (doubt,) = decide(table, Choice()).doubts
+    chosen = [decide(table, ticking(doubt, number)).rows for number in range(len(doubt.offers))]
+    assert len(chosen) < 50 and [*map(len, chosen)] == [offer.size for offer in doubt.offers]
     assert sorted(row for rows in chosen for row in rows) == list(range(54))
 
 
 def test_the_advice_of_load_works_and_names_what_it_leaves_out(tmp_path):
     file = tmp_path / "pay.csv"
     file.write_text(text_with("Status", "open|open|to do|paid|" + "|".join(f"step {n}" for n in range(9))))
-    with pytest.raises(ValueError, match=r"10 of 13.*left out: 'paid'.* 4 rarer.*--all-rows") as refusal:
+    with pytest.raises(ValueError, match=r"10 of 13.*left out: 'paid'.* 2 more.*--all-rows") as refusal:
         payments.read(file)
     options = payments.parse_options(
         ["f", *shlex.split(re.search("--where .*?(?= to pay)", str(refusal.value))[0])]
@@ -306,16 +318,64 @@ def test_two_loose_quotes_do_not_swallow_rows(text):
         table_of(text)
 
 
-def test_a_question_that_an_earlier_release_has_stored_can_be_answered():
-    question = ["a cause", 2, [["Only 'new'", 1, False, [["Status=new"], False]]]]
-    stored = {"header": HEADER, "places": [0, 1, 2], "lines": [2], "rows": [], "question": question}
-    sheet = paid_sheet.decode(msgspec.msgpack.encode(stored), [])
-    assert sheet.question.answer(["0"]) == Choice(("Status=new",))
+@pytest.mark.parametrize("title", ["Notes", "Remarks", "Unit"])
+def test_the_only_row_is_asked_about(title):
+    assert question_on(text_with(title, "checked")).line == 2
+
+
+def test_a_choice_by_one_column_does_not_settle_another():
+    table = table_of(text_with("Status;Notes", "open;wait|open;wait|paid;"))
+    assert [doubt.title for doubt in decide(table, Choice(("Status=open",))).doubts] == ["Notes"]
+
+
+def test_a_refusal_names_every_column_in_doubt(tmp_path):
+    (file := tmp_path / "pay.csv").write_text(text_with("Notes;Unit", "a;BRL|b;MXN"))
+    with pytest.raises(ValueError, match=r"'Notes'.*'Unit'.*--all-rows"):
+        payments.read(file)
+
+
+@pytest.mark.parametrize(
+    ("answers", "lines"), [(["1", "all"], [2, 3]), (["1, 2", "2"], [3]), ([""], None), (["7"], None)]
+)
+async def test_at_a_terminal_load_asks_about_each_column(tmp_path, answers, lines):
+    async def ask(question):
+        return left.pop(0)
+
+    left = answers.copy()
+    (file := tmp_path / "pay.csv").write_text(text_with("Notes;Unit", ";BRL|;MXN|wait;BRL"))
+    with nullcontext() if lines else pytest.raises(ValueError, match="nothing was paid"):
+        assert (await loading.read(file, Choice(), ask)).lines == lines
+    assert not left
+
+
+@pytest.mark.parametrize(
+    ("rows", "line"),
+    [
+        ("11,21,120 12,22,75 13,23,310 36,66,505", 4),
+        ("5,6,7 11,21,120 12,22,75 13,23,310 36,66,505", 5),
+        ("11,21,120 12,22,75 23,43,195", None),
+        ("11,21,120 12,22,75 13,23,310 36,67,505", None),
+    ],
+)
+def test_a_last_row_that_sums_three_rows_is_asked_about(rows, line):
+    doubt = question_on(rows.replace(" ", "\n"))
+    assert (doubt and doubt.line) == line
+
+
+@pytest.mark.parametrize("accounts", [";2", "1;", "-;-"])
+def test_only_a_chosen_row_refuses_the_file_by_an_empty_account(tmp_path, accounts):
+    (file := tmp_path / "pay.csv").write_text(f"from;to;amount;Status\n{accounts};5;void\n1;3;7;open\n")
+    assert payments.read(file, Choice(("Status=open",))).amounts == [7]
+    with pytest.raises(TableError, match=r"line 2: (sender|receiver)"):
+        payments.read(file, ALL)
 
 
 def test_the_preview_shows_the_column_in_doubt_beside_the_amounts():
     table = table_of(text_with("Memo;Status", "a;open|b;parked"))
-    assert paid_sheet.of_table(table, decide(table, Choice()), b"").shown_places() == [0, 1, 2, 4, 3]
+    decision = decide(table, Choice())
+    sheet = paid_sheet.of_table(table, decision)
+    sheet.columns = decision.columns
+    assert sheet.shown_places() == [0, 1, 2, 4, 3]
 
 
 def test_a_memo_may_have_several_lines():

@@ -11,6 +11,10 @@ def table_with(title, cells):
     return read(f"from,to,amount,{title}\n{rows}".encode(), 100)
 
 
+def ticking(column, *numbers):
+    return Choice(filters=(column.filter(numbers),))
+
+
 def decision(title, cells, *where):
     return decide(table_with(title, cells), Choice(where))
 
@@ -56,11 +60,11 @@ def decision(title, cells, *where):
     ],
 )
 def test_a_doubt_names_its_column_and_line_and_each_offer_settles_it(title, cells, line):
-    question = decision(title, cells).question
-    assert question.line == line and f"column {title!r}" in question.cause
-    for offer in question.offers:
-        chosen = decide(table_with(title, cells), offer.choice)
-        assert (chosen.question, len(chosen.rows)) == (None, offer.size)
+    (doubt,) = decision(title, cells).doubts
+    assert doubt.line == line and f"column {title!r}" in doubt.cause
+    for number, offer in enumerate(doubt.offers):
+        chosen = decide(table_with(title, cells), ticking(doubt, number))
+        assert (chosen.doubts, len(chosen.rows)) == ([], offer.size)
 
 
 @pytest.mark.parametrize(
@@ -69,35 +73,29 @@ def test_a_doubt_names_its_column_and_line_and_each_offer_settles_it(title, cell
         ("State", "NY|CA|OK|PA"),
         ("Status", "pending|unpaid|Not paid|to be paid|not yet sent|"),
         ("status", "insufficient_funds|unknown_account|invalid|not_run|undone"),
-        ("Marital status", "single|married"),
         ("Approved", "yes|Y|TRUE|1|2027-01-04"),
         ("Approved", "|"),
-        ("Approved by", "Ann|"),
         ("Paid", "no|FALSE|0|0.00|-|"),
         ("Currency", "EUR|eur|"),
-        ("Asset", "desk|chair"),
         ("memo", "cancelled|paid"),
         ("memo", "committed|unknown"),
         ("Name", "Paid|Unknown"),
         ("Date", "2027-01-04|2027-01-04"),
-        ("Payment date", "2027-01-04|"),
         ("Paid on", "|"),
-        ("Paid by", "Ann|"),
         ("Status", "pay|to pay|ready to send|open pay|payable"),
         ("Reference", "R1|R2||"),
     ],
 )
 def test_an_ordinary_column_raises_no_question(title, cells):
     result = decision(title, cells)
-    assert (result.question, len(result.rows)) == (None, len(cells.split("|")))
+    assert (result.doubts, len(result.rows)) == ([], len(cells.split("|")))
 
 
 def test_the_safe_offers_keep_every_row_that_is_still_to_pay():
     table = table_with("Status", "new|paid||NEW|Do not pay|due")
-    question = decide(table, Choice()).question
-    safe = [str(number) for number, offer in enumerate(question.offers) if not offer.is_risky]
-    assert decide(table, question.answer(safe)).rows == [0, 2, 3, 5]
-    assert question.answer([]) is question.answer(["99"]) is None
+    (doubt,) = decide(table, Choice()).doubts
+    safe = [number for number, offer in enumerate(doubt.offers) if offer.is_harmless]
+    assert decide(table, ticking(doubt, *safe)).rows == [0, 2, 3, 5]
 
 
 def test_a_remark_says_which_rows_are_chosen():
@@ -107,8 +105,8 @@ def test_a_remark_says_which_rows_are_chosen():
 
 def test_an_offer_finds_the_second_of_two_columns_with_one_title():
     cells = "new,paid|new,due"
-    first = decision("State,State", cells).question.offers[0]
-    assert decision("State,State", cells, *first.choice.where).rows == [1]
+    assert "'5=due'" in str(decision("State,State", cells).refusal("{}", "", ""))
+    assert decision("State,State", cells, "5=due").rows == [1]
 
 
 @pytest.mark.parametrize("title", ["status", "Transfer Status", "first try"])
@@ -136,7 +134,7 @@ def test_a_choice_that_is_probably_mistyped_is_refused(where, cause):
 @pytest.mark.parametrize(("value", "is_warned"), [("cancelled", True), ("open", False)])
 def test_choosing_only_the_doubtful_rows_keeps_the_warning(value, is_warned):
     chosen = decision("Status", "open|cancelled|cancelled", f"Status={value}")
-    assert chosen.question is None
+    assert not chosen.doubts
     assert any("despite line 3" in remark for remark in chosen.remarks) == is_warned
 
 

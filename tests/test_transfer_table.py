@@ -44,6 +44,7 @@ def changed(rows, change):
         "5,60,1400\n5,4100,9",
         ",5,60,1400,\n,5,4100,9,\n",
         "Payer,Payee,Amount (EUR)\n5,60,1400\n5,4100,9\n",
+        "Payer,Payee,Amount (LKR)\n5,60,1400\n5,4100,9 LKR\n",
         "Sum,To Account,From Account No.\n1400,60,5\n9,4100,5\n",
         "source,from,to,value,amount\n1,5,60,2,1400\n1,5,4100,2,9\n",
         "Wages,,\nTotal,2,1409\n,,\nfrom,to,amount\n5,60,1400\n,,\n5,4100,9\n",
@@ -105,6 +106,9 @@ def test_amount_that_is_not_plainly_whole_is_refused(amount):
         ("from,to,amount\n", None, "none"),
         ("", None, "none"),
         ("1,2,3\n" * 101, None, "more"),
+        ("```csv\nfrom,to,amount\n1,2,3\n```\n", 1, "Markdown"),
+        ("Here it is:\n```\n1,2,3\n```\n", 2, "Markdown"),
+        ("from,to,amount (MIO)\n1,2,3\n", 1, "MIO"),
         ("%PDF-1.7", None, "PDF"),
     ],
 )
@@ -133,9 +137,9 @@ def test_hidden_rows_are_kept_and_named():
     rows = [[*HEADER, "note"], [1, 2, 3, "two\nlines"], *ROWS]
     table = read(changed(rows, lambda sheet: setattr(sheet.row_dimensions[3], "hidden", True)), 3)
     assert (table.lines, table.amounts, table.rows[2]) == ([2, 3, 4], [3, 1400, 9], ["5", "4100", "9", ""])
-    question = decide(table, Choice()).question
-    assert (question.line, "hides row 3" in question.cause) == (3, True)
-    assert decide(table, question.offers[0].choice).rows == [0, 2]
+    doubt = decide(table, Choice()).doubts[-1]
+    assert (doubt.line, "hides row 3" in doubt.cause) == (3, True)
+    assert decide(table, Choice(filters=(doubt.filter([0]),))).rows == [0, 2]
 
 
 def test_sheets_that_are_not_read_are_named():
@@ -227,7 +231,7 @@ UNSEEN = {
 @pytest.mark.parametrize(("make", "fact"), UNSEEN.values(), ids=UNSEEN)
 def test_what_cannot_be_seen_is_named(make, fact):
     table = read(make(), 2)
-    assert table.amounts == [1400, 9] and fact in decide(table, Choice()).question.cause
+    assert table.amounts == [1400, 9] and fact in decide(table, Choice()).doubts[0].cause
     assert [fact in remark for remark in decide(table, Choice(all_rows=True)).remarks] == [True]
 
 
@@ -238,7 +242,7 @@ def test_styles_that_hide_nothing_paid_raise_no_doubt():
         styled("C1", font=Font(color="FFFFFF")),
         with_xml(after='<mergeCells><mergeCell ref="C3:E3"/></mergeCells>'),
     ):
-        assert decide(read(data, 2), Choice())[2:] == ([], None)
+        assert decide(read(data, 2), Choice())[2:4] == ([], [])
 
 
 def test_hidden_column_does_not_win_over_a_visible_one():

@@ -301,10 +301,18 @@ class Bulk(models.Model):
     """Whether it is an upload that nobody has confirmed yet."""
     is_dropped = models.BooleanField(default=False)
     """Whether a user has decided that the rest is never sent."""
+    file_hash = models.CharField(max_length=64, default="")
+    """The digest of all transfers of the file from which it pays rows; "" for a program's bulk in JSON."""
+    left_out = models.JSONField(default=dict)
+    """The indexes of the transfers that the preview has left out of its total, by their status."""
 
     class Meta:
         constraints = (models.UniqueConstraint(fields=("owner", "key"), name="bulk_owner_key"),)
-        indexes = (models.Index(fields=("created",), condition=UNFINISHED, name="bulk_unfinished"),)
+        indexes = (
+            models.Index(fields=("created",), condition=UNFINISHED, name="bulk_unfinished"),
+            models.Index(fields=("file_hash", "updated"), name="bulk_of_file"),
+            models.Index(fields=("updated",), condition=models.Q(is_draft=True), name="bulk_drafts"),
+        )
 
     def __str__(self) -> str:
         return f"bulk {self.id}"

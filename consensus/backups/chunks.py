@@ -97,6 +97,8 @@ class BulkRow(Struct):
     progress: bytes | None
     decisions: bytes | None
     is_dropped: bool
+    file_hash: str = ""
+    left_out: dict[str, list[int]] = {}
 
 
 class Bulk(Struct):

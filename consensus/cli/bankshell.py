@@ -40,6 +40,6 @@ async def _main(options: dict[str, Any], history_path: Path | None) -> int:
     topology = topology_of(options["clusters"], options["nodes"], options["accounts"], options["balance"])
     async with (
         private_bank(topology) as bank,
-        local_backend(topology, bank.secret, folder=bank.data_dir) as backend,
+        local_backend(topology, bank.secret) as backend,
     ):
         return await run_shell(Shell(backend, console), console, backend.title, history_path)

@@ -192,7 +192,7 @@ class AutoSizingBackend:
             topology = topology_of(size.clusters, size.nodes, self._accounts, self._balance)
             bank = await self._exit_stack.enter_async_context(private_bank(topology))
             self._backend = await self._exit_stack.enter_async_context(
-                local_backend(topology, bank.secret, self._deadline_s, bank.data_dir)
+                local_backend(topology, bank.secret, self._deadline_s)
             )
             self._running_size, self.set_topology = size, topology
         return size_note

@@ -101,25 +101,9 @@ def statuses_of(size: int, parts: Sequence[Part]) -> list[str]:
     have sent the file, oldest first.
     """
     paid: dict[int, str] = {}
-    for index, part in enumerate(parts):
-        if part.renews and not _is_undone(set(part.renews), parts[index:]):
-            paid |= dict.fromkeys(part.renews, NOT_RUN)
+    for part in parts:
+        paid |= dict.fromkeys(part.renews, NOT_RUN)
         for row, status in zip(part.rows, part.statuses, strict=True):
             if status in (COMMITTED, UNKNOWN) and paid.get(row) != COMMITTED:
                 paid[row] = status
     return [paid.get(row, NOT_RUN) for row in range(size)]
-
-
-def _is_undone(renewed: set[int], later_parts: Sequence[Part]) -> bool:
-    """Whether a restore has undone the ``load --again`` that renewed the rows ``renewed``.
-
-    That is so if the bank was restored to a time before that load's first payment. The earlier payments of
-    these rows then count again.
-    """
-    for part in later_parts:
-        statuses = {status for row, status in zip(part.rows, part.statuses, strict=True) if row in renewed}
-        if COMMITTED in statuses or UNKNOWN in statuses:
-            return False
-        if UNDONE in statuses:
-            return True
-    return False

@@ -33,8 +33,7 @@ _NO_MONEY_TITLE: Final = re.compile(r"\b(?:date|day|month|year|period|hours|days
 def may_matter(title: str, cells: Collection[str]) -> bool:
     """Whether the column ``title`` may hold statuses or currencies, judging by (some of) its ``cells``."""
     values = set(map(str.strip, cells))
-    is_named = names_statuses(title) or words(title) == "state"
-    return is_named or has_currencies(title, values) or any(map(is_status, values))
+    return names_statuses(title) or has_currencies(title, values) or any(map(is_status, values))
 
 
 def is_reference(title: str) -> bool:
@@ -51,21 +50,17 @@ def may_be_the_amount(title: str, cells: Iterable[str], amounts: Iterable[str]) 
     )
 
 
-def values_remark(title: str, counts: Counter[str], verb: str) -> str:
-    """A remark that rows are paid or replayed despite the statuses or currencies in the column ``title``.
-
-    ``counts`` says how often each value occurs in the column, and ``verb`` is "paid" or "replayed". Returns
-    "" if there is nothing to remark on.
-    """
+def values_remark(title: str, counts: Counter[str]) -> str:
+    """A warning that rows are replayed despite the statuses or currencies in a column; "" if it has none."""
     if has_currencies(title, counts):
-        remark = f"Amounts in several currencies are {verb} without conversion: {_counted(counts)}."
+        remark = f"Amounts in several currencies are replayed without conversion: {_counted(counts)}."
         return remark if len({value.upper() for value in counts if value}) > 1 else ""
     # Of a column of memos, only those that are statuses are named.
     named = Counter({value: counts[value] for value in counts if is_status(value)})
     if (names_statuses(title) and any(counts)) or (named and len(counts) <= LISTED_MAX):
         named = counts
     return (
-        f"Rows are {verb} whatever the column {quote_cell(title)} says: {_counted(named)}." if named else ""
+        f"Rows are replayed whatever the column {quote_cell(title)} says: {_counted(named)}." if named else ""
     )
 
 

@@ -34,8 +34,17 @@ GUESSED_NAMES: Final = frozenset((
 
 They are good enough to replay a file in a benchmark, but not to pay it.
 """
-CURRENCY: Final = r"[$€£¥₹₩₺₽₪]|USD|EUR|GBP|CHF|JPY|CNY|INR|CAD|AUD|SEK|NOK|DKK|PLN|CZK"
-"""The currency signs and codes that may stand beside an amount.
+_CODES: Final = """
+    AED AFN ALL AMD ANG AOA ARS AUD AWG AZN BAM BBD BDT BGN BHD BIF BMD BND BOB BRL BSD BTN BWP BYN BZD CAD
+    CDF CHF CLP CNY COP CRC CUP CVE CZK DJF DKK DOP DZD EGP ERN ETB EUR FJD FKP GBP GEL GHS GIP GMD GNF GTQ
+    GYD HKD HNL HTG HUF IDR ILS INR IQD IRR ISK JMD JOD JPY KES KGS KHR KMF KPW KRW KWD KYD KZT LAK LBP LKR
+    LRD LSL LYD MAD MDL MGA MKD MMK MNT MOP MRU MUR MVR MWK MXN MYR MZN NAD NGN NIO NOK NPR NZD OMR PAB PEN
+    PGK PHP PKR PLN PYG QAR RON RSD RUB RWF SAR SBD SCR SDG SEK SGD SHP SLE SOS SRD SSP STN SVC SYP SZL THB
+    TJS TMT TND TOP TRY TTD TWD TZS UAH UGX USD UYU UZS VED VES VND VUV WST XAF XCD XCG XOF XPF YER ZAR ZMW
+    ZWG
+"""
+CURRENCY: Final = "|".join(["[$€£¥₹₩₺₽₪]", *_CODES.split()])
+"""The currency signs, and the codes of ISO 4217, that may stand beside an amount.
 
 Other letters are not accepted, since they may scale the amount or give it a sign, as in 12 MIO or 12 DR.
 """

@@ -13,7 +13,7 @@ from functools import lru_cache
 from itertools import groupby, pairwise
 from typing import Final, Literal
 
-from consensus.files.headers import CURRENCY, RARER_HEADINGS, USUAL_HEADINGS, normalise
+from consensus.files.headers import RARER_HEADINGS, USUAL_HEADINGS, normalise
 
 type Role = Literal["sender", "receiver", "amount", "other", "unknown"]
 """What a heading stands for. ``other`` is a column that is known to be none of the three."""
@@ -38,8 +38,10 @@ _NAMES: Final[dict[Role, str]] = {
     "|id|no|nr|number|index|row|line|seq|ref|reference|invoice|memo|note|comment|description|type|status"
     "|currency|fee|balance|rating|score|count|cluster|shard",
 }
+_CURRENCY: Final = "[$€£¥₹₩₺₽₪]|usd|eur|gbp|chf|jpy|cny|inr|cad|aud|sek|nok|dkk|pln|czk"
+"""Only the commonest currencies, since in prose others are words, such as "all" and "Bob"."""
 _QUALIFIER: Final = (
-    f"account|acct?|id|no|nr|num|number|node|iban|address|party|in|konto|units|cents|{CURRENCY.lower()}"
+    f"account|acct?|id|no|nr|num|number|node|iban|address|party|in|konto|units|cents|{_CURRENCY}"
 )
 """Words that only continue the column name before them, as "account" and "no" do in ``to account no``."""
 _BEFORE_AMOUNT: Final = re.compile(r"\b(?:instructed|payment|total|gross|net|paid)[ _](?=amount)")
@@ -48,7 +50,7 @@ _FILLER: Final = "the|then|and|of|account|acct?|transfer|transaction|txn?"
 _LIKE_AN_AMOUNT: Final = (
     r"price|cost|money|cash|funds|total|pay(?:ment)?|paid|salary|wages?|rent|bonus|net|gross|due|much|units"
     r"|dues|tips?|points|credits|cents|dollars|euros?|coins|tokens|quantity|qty|volume|val|amounts|[amnvwx]"
-    rf"|{CURRENCY.lower()}"
+    rf"|{_CURRENCY}"
 )
 """Words that mean the amount if they are the third heading, after the sender and the receiver.
 

@@ -8,7 +8,7 @@ import msgspec
 from consensus.files import marks
 from consensus.files.downloads import csv_text
 from consensus.files.headers import normalise
-from consensus.files.payable import Decision, Question
+from consensus.files.payable import Choice, Column, Decision
 from consensus.files.transfer_table import TransferTable, make_numbers_readable
 
 _PLAIN_HEADER: Final = ["sender", "receiver", "amount"]
@@ -17,8 +17,8 @@ _PLAIN_HEADER: Final = ["sender", "receiver", "amount"]
 class Sheet(msgspec.Struct):
     """The stored form of an uploaded file. ``lines`` and ``rows`` have an item for each transfer to pay.
 
-    A sheet that has a ``question`` for the user is never paid. It keeps the file in ``source``, so that the
-    file can be read again once the user has answered.
+    While the user can still choose rows by ``columns``, the file is kept in ``source``, with the ``choice``
+    so far. ``indexes`` are the places of the rows among all of the file's.
     """
 
     header: list[str]
@@ -27,15 +27,20 @@ class Sheet(msgspec.Struct):
     rows: list[list[str]]
     separator: str = ","
     remarks: list[str] = []
-    question: Question | None = None
+    columns: list[Column] = []
+    choice: Choice = Choice()
     source: bytes = b""
+    indexes: list[int] = []
+
+    @property
+    def doubts(self) -> list[Column]:
+        """The columns about which the user must be asked. A sheet that has any is never paid."""
+        return [column for column in self.columns if column.cause]
 
     def shown_places(self) -> list[int]:
-        """The indexes of the columns, in the order in which they are shown.
-
-        The columns that are paid or asked about come first, so that no others push them out of sight.
-        """
-        is_other = [not self.question or title.strip() != self.question.title for title in self.header]
+        """The indexes of the columns. Those that are paid or asked about come first, to stay in sight."""
+        asked = {column.title for column in self.doubts}
+        is_other = [title.strip() not in asked for title in self.header]
         return sorted(range(len(self.header)), key=lambda place: (place not in self.places, is_other[place]))
 
     def shown_columns(self) -> list[tuple[str, str]]:
@@ -44,8 +49,9 @@ class Sheet(msgspec.Struct):
         return [(self.header[place], roles.get(place, "")) for place in self.shown_places()]
 
 
-class _Remarks(msgspec.Struct):
+class _Summary(msgspec.Struct):
     remarks: list[str] = []
+    indexes: list[int] = []
 
 
 def decode(stored: bytes | None, columns: Iterable[Sequence[int]]) -> Sheet:
@@ -58,10 +64,14 @@ def decode(stored: bytes | None, columns: Iterable[Sequence[int]]) -> Sheet:
 
 
 def remarks_of(stored: bytes | None) -> list[str]:
-    return [] if stored is None else msgspec.msgpack.decode(stored, type=_Remarks).remarks
+    return [] if stored is None else msgspec.msgpack.decode(stored, type=_Summary).remarks
 
 
-def of_table(table: TransferTable, decision: Decision, source: bytes) -> Sheet:
+def indexes_of(stored: bytes) -> list[int]:
+    return msgspec.msgpack.decode(stored, type=_Summary).indexes
+
+
+def of_table(table: TransferTable, decision: Decision) -> Sheet:
     """Build the stored form of an uploaded ``table``, with the rows that ``decision`` selects for payment.
 
     A status column from an earlier download is left out, since the new statuses will replace it.
@@ -78,8 +88,7 @@ def of_table(table: TransferTable, decision: Decision, source: bytes) -> Sheet:
     sender, receiver, amount = map(kept.index, table.places)
     header, places = [titles[place] for place in kept], (sender, receiver, amount)
     lines = [table.lines[index] for index in decision.rows]
-    *_, remarks, question = decision
-    return Sheet(header, places, lines, rows, table.separator, remarks, question, source if question else b"")
+    return Sheet(header, places, lines, rows, table.separator, decision.remarks, indexes=decision.rows)
 
 
 def of_columns(columns: Iterable[Sequence[int]]) -> Sheet:

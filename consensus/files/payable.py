@@ -1,161 +1,162 @@
 """Decides which rows of a table of transfers may be paid, for the site and for the shell's ``load``.
 
-A table that was downloaded from the site has a status column, and its rows marked committed or unknown are
-never paid. If another column casts doubt on some rows, for example by saying "cancelled", nothing is paid
-until the user has made a :class:`Choice`. Rows that are struck out or are duplicates are handled in the same
-way, through an added column that names the cause.
+If a column casts doubt on some rows (:mod:`.marks`), nothing is paid until the user has made a
+:class:`Choice`. Rows that are struck out, copies or sums are handled in the same way, through an added column
+that names the cause. The rows that the site's own download marks as committed or unknown are never paid.
 """
 
 from collections import Counter, defaultdict
+from collections.abc import Collection, Iterator
 from typing import Final, NamedTuple
 
 from consensus.files import marks
-from consensus.files.further_columns import is_reference, may_be_the_amount, values_remark
-from consensus.files.marks import PAY, STOP
+from consensus.files.further_columns import is_reference, may_be_the_amount
 from consensus.files.rows import LISTED_MAX, joined, quote_cell, shown
+from consensus.files.totals import ends_in_sums
 from consensus.files.transfer_table import TableError, TransferTable
 from consensus.files.where import Where
 
+OFFERED_MAX: Final = 40
+"""The most values of a column that the user can tick one by one. The rarer ones share an offer."""
 _COPY: Final = "exact copy"
-_LOOKS: Final = "hidden or struck out"
+_CAUSES: Final = ("hidden or struck out", "row of sums", _COPY)
+"""The titles of the added columns whose cells say what is wrong with a row."""
+
+
+class Filter(NamedTuple):
+    """Chooses the rows that have one of the ``values`` in a column or, if ``is_inverse``, none of them."""
+
+    place: int
+    values: tuple[str, ...]
+    is_inverse: bool = False
 
 
 class Choice(NamedTuple):
-    """The user's choice of which rows of a table to pay.
+    """The user's choice of rows: typed conditions like ``Status=approved``, and ``filters`` that were ticked.
 
-    ``where`` has conditions like ``Status=approved``. For each column that they name, a row must have one of
-    the given values. With ``all_rows``, the remaining rows are paid without any further question.
+    A column that either names raises no question. With ``all_rows``, no column does.
     """
 
     where: tuple[str, ...] = ()
     allows_copies: bool = False
     all_rows: bool = False
+    filters: tuple[Filter, ...] = ()
 
 
 class Offer(NamedTuple):
-    """One answer that the user can give when asked which rows of a table to pay (:class:`Question`).
+    """The ``size`` rows that have ``value`` in a column. None stands for all values that no offer names."""
 
-    It selects ``size`` rows. ``is_risky`` says that these include the rows that caused the question.
-    """
-
+    value: str | None
     label: str
     size: int
-    is_risky: bool
-    choice: Choice
+    is_harmless: bool
 
 
-class Question(NamedTuple):
-    """A question that the user must answer before a table is paid, because some rows may not be meant for it.
+class Column(NamedTuple):
+    """A further column by which rows can be chosen. If it casts doubt on ``line``, ``cause`` says how."""
 
-    ``line`` is the first such row, and ``title`` names the column that suggests it. ``offers`` are the
-    possible answers. The last is to pay all rows, and each of the others selects a separate part of them.
-    """
-
-    cause: str
-    line: int
+    place: int
+    title: str
     offers: list[Offer]
-    title: str | None = None
+    line: int = 0
+    cause: str = ""
 
-    def answer(self, numbers: list[str]) -> Choice | None:
-        """Turn the answers that the user has ticked into a choice of rows; None if none was ticked.
-
-        ``numbers`` are indexes into ``offers``, as text.
-        """
-        choices = [offer.choice for number, offer in enumerate(self.offers) if str(number) in numbers]
-        where = dict.fromkeys(text for choice in choices for text in choice.where)
-        return choices[0]._replace(where=tuple(where)) if choices else None
-
-    def refusal(self, where_option: str, copies_option: str, all_option: str) -> TableError:
-        """The question as an error with advice, for a caller that cannot ask the user.
-
-        The arguments spell the caller's options. ``where_option`` has a ``{}`` in place of its value.
-        """
-        parts, whole = self.offers[:-1], self.offers[-1].choice
-        safe = (offer.choice for offer in parts if not offer.is_risky)
-        added = [text for choice in safe for text in choice.where[len(whole.where) :]]
-        advice = f"choose rows with {where_option.format('COLUMN=VALUE')}"
-        if 0 < len(added) <= LISTED_MAX:
-            options = " ".join(where_option.format(repr(text)) for text in added)
-            rest = ", ".join(offer.label for offer in parts if offer.is_risky)
-            advice = f"add {options} to pay only the others (left out: {rest})"
-        advice += f", or pay all rows with {all_option if whole.all_rows else copies_option}"
-        return TableError(f"{self.cause}; {advice}", self.line)
+    def filter(self, ticked: Collection[int]) -> Filter:
+        """The filter for the rows of the ``ticked`` offers, which are given by their indexes."""
+        is_inverse = self.offers[-1].value is None and len(self.offers) - 1 in ticked
+        named = (offer.value for number, offer in enumerate(self.offers) if (number in ticked) != is_inverse)
+        return Filter(self.place, tuple(value for value in named if value is not None), is_inverse)
 
 
 class Decision(NamedTuple):
-    """Which rows of a table to pay, unless the user must first answer a ``question``.
-
-    ``rows`` has the indexes of the rows to pay. ``paid_before`` has those of the rows that are left out
-    because an earlier payment has marked them as committed or unknown.
-    """
+    """The indexes of the ``rows`` to pay, unless there are ``doubts``, and of those that were paid before."""
 
     rows: list[int]
     paid_before: list[int]
     remarks: list[str]
-    question: Question | None
+    columns: list[Column]
+    titles: list[str]
+
+    @property
+    def doubts(self) -> list[Column]:
+        return [column for column in self.columns if column.cause]
+
+    def refusal(self, where_option: str, copies_option: str, all_option: str) -> TableError:
+        """The doubts as an error, for a caller that cannot ask. ``where_option`` has ``{}`` for its value."""
+        first, *others = self.doubts
+        causes = [first.cause, *(f"line {column.line}: {column.cause}" for column in others)]
+        harmless = [Where(first.place, each.value or "") for each in first.offers if each.is_harmless]
+        advice = f"choose rows with {where_option.format('COLUMN=VALUE')}"
+        if 0 < len(harmless) <= LISTED_MAX:
+            options = " ".join(where_option.format(repr(each.text(self.titles))) for each in harmless)
+            rest = joined([offer.label for offer in first.offers if not offer.is_harmless])
+            advice = f"add {options} to pay only the others (left out: {rest})"
+        whole = copies_option if first.title == _COPY else all_option
+        return TableError(f"{joined(causes, '; ')}; {advice}, or pay all rows with {whole}", first.line)
 
 
 def decide(table: TransferTable, choice: Choice) -> Decision:
     """Decide which rows of ``table`` to pay under the user's ``choice``, or what to ask the user first.
 
-    Raises TableError if no row is left to pay, or if the amount of a chosen row cannot be read.
+    Raises TableError if no row is left to pay, or if a row that is to be paid cannot be read.
     """
     titles, columns = _columns_of(table)
     further = [place for place in range(len(titles)) if place not in table.places]
     own = (columns[place] for place in further if marks.is_own(titles[place], set(columns[place])))
     paid = {index for cells in own for index, cell in enumerate(cells) if cell.lower() in marks.MAY_BE_PAID}
-    chosen, wanted = _chosen_rows(titles, columns, choice)
+    filters = [*_filters_of(choice.where, titles, columns), *choice.filters]
+    chosen = _chosen_rows(columns, filters)
     rows = [index for index in chosen if index not in paid]
     if not rows:
-        cause = f"marks {'all chosen rows' if wanted else 'all its rows'} as committed or unknown"
+        cause = f"marks {'all chosen rows' if filters else 'all its rows'} as committed or unknown"
         raise TableError(f"the file {cause}, so nothing is left to pay", table.lines[chosen[0]])
 
-    remarks = list(table.remarks)
+    decision = Decision(rows, sorted(paid), list(table.remarks), [], titles)
     if paid:
-        remarks.append(f"Left out: {len(paid):,} that the file marks as committed or unknown.")
+        decision.remarks.append(f"Left out: {len(paid):,} that the file marks as committed or unknown.")
     if unchosen_count := len(table.rows) - len(paid) - len(rows):
-        conditions = (
-            f"{_name(titles, place)} is {joined(values, ' or ')}" for place, values in wanted.items()
-        )
-        remarks.append(f"Left out: {unchosen_count:,}. A row is paid only if {', and '.join(conditions)}.")
+        conditions = ", and ".join(_condition(titles, each) for each in filters if each.values)
+        decision.remarks.append(f"Left out: {unchosen_count:,}. A row is paid only if {conditions}.")
+    answered = {each.place for each in filters} | ({len(titles) - 1} if choice.allows_copies else set())
     amounts = [columns[table.places[2]][index] for index in rows]
     for place in further:
         cells = {table.lines[index]: columns[place][index] for index in rows}
-        question = _question_on(titles, place, columns[place], cells, choice)
-        is_answered = choice.all_rows or place in wanted or (choice.allows_copies and titles[place] == _COPY)
-        if question and not is_answered:
-            return Decision(rows, sorted(paid), remarks, question)
-        if question:
-            remarks.append(f"Paid despite line {question.line}: {question.cause}.")
-        elif place not in wanted and not marks.is_only_own(titles[place], counts := Counter(cells.values())):
-            remarks += filter(None, [values_remark(titles[place], counts, "paid")])
+        column = _examine(titles, place, Counter(columns[place]), cells)
+        if column.cause and (choice.all_rows or place in answered):
+            decision.remarks.append(f"Paid despite line {column.line}: {column.cause}.")
+            column = column._replace(line=0, cause="")
+        if column.cause or column.offers[1:]:
+            decision.columns.append(column)
+        name, paid_name = _name(titles, place), _name(titles, table.places[2])
         if "ref" in titles[place].lower() and is_reference(titles[place]):  # nobody expects it of row numbers
-            name = _name(titles, place)
-            remarks.append(f"Bulks store no references, so no statement or search has the column {name}.")
-        if may_be_the_amount(titles[place], cells.values(), amounts):
-            paid_name = _name(titles, table.places[2])
-            remarks.append(
-                f"The column {paid_name} is paid, not {_name(titles, place)}, which has other amounts."
+            decision.remarks.append(
+                f"Bulks store no references, so no statement or search has the column {name}."
             )
-    table.check_amounts(rows)
-    return Decision(rows, sorted(paid), remarks, None)
+        if may_be_the_amount(titles[place], cells.values(), amounts):
+            decision.remarks.append(f"The column {paid_name} is paid, not {name}, which has other amounts.")
+    if not decision.doubts:
+        table.check(rows)
+    return decision
 
 
 def _name(titles: list[str], place: int) -> str:
     return quote_cell(titles[place]) if titles[place] else f"{place + 1} (untitled)"
 
 
-def _columns_of(table: TransferTable) -> tuple[list[str], list[list[str]]]:
-    """Return the titles of the columns of ``table``, and the cells of each column.
+def _condition(titles: list[str], chosen: Filter) -> str:
+    values = joined([*map(shown, chosen.values)], " or ")
+    return f"{_name(titles, chosen.place)} is {'not ' * chosen.is_inverse}{values}"
 
-    Three columns are added, so that rows can be chosen by them too: the amount's currency, whether the row is
-    hidden or struck out, and whether it is a copy of an earlier row.
-    """
+
+def _columns_of(table: TransferTable) -> tuple[list[str], list[list[str]]]:
+    """The titles and the cells of the columns of ``table``, and of those for the currency and ``_CAUSES``."""
     columns = [[*map(str.strip, cells)] for cells in zip(*table.rows, strict=True)]
     titles = [*map(str.strip, table.header)] or [str(place + 1) for place in range(len(columns))]
-    titles += ["amount currency", _LOOKS]
-    columns += [table.currencies, table.looks]
     references = [place for place, title in enumerate(titles) if is_reference(title)]
+    sums = [""] * len(table.rows)
+    if ends_in_sums((table.senders, table.receivers, table.amounts)):
+        sums[-1] = "its sender, receiver and amount are the sums of the rows above it"
+    columns += [table.currencies, table.looks, sums]
     originals: dict[tuple[str, ...], int] = {}
     copies = []
     for line, cells in zip(table.lines, zip(*columns, strict=True), strict=True):
@@ -164,64 +165,66 @@ def _columns_of(table: TransferTable) -> tuple[list[str], list[list[str]]]:
         original = originals.setdefault(cells, line) if filled else line
         cause = "the row is an exact copy of line {}, also in the column {}"
         copies.append(cause.format(original, quote_cell(filled[0])) if original != line else "")
-    return [*titles, _COPY], [*columns, copies]
+    return [*titles, "amount currency", *_CAUSES], [*columns, copies]
 
 
-def _chosen_rows(
-    titles: list[str], columns: list[list[str]], choice: Choice
-) -> tuple[list[int], dict[int, list[str]]]:
-    """Return the indexes of the rows that ``choice`` selects, and its wanted values by column index.
-
-    A value that no row has is refused, as it is probably misspelled.
-    """
+def _filters_of(where: tuple[str, ...], titles: list[str], columns: list[list[str]]) -> Iterator[Filter]:
+    """Parse typed conditions. A value that no row has is refused, as it is probably misspelled."""
     wanted = defaultdict(list)
     try:
-        for where in (Where.of(text, titles, "the file") for text in choice.where):
-            wanted[where.column].append(where.value)
+        for each in (Where.of(text, titles, "the file") for text in where):
+            wanted[each.column].append(each.value)
     except ValueError as error:
         raise TableError(str(error)) from error
-    rows = list(range(len(columns[0])))
     for place, values in wanted.items():
-        cells = [*map(str.casefold, columns[place])]
-        found = {*map(str.casefold, values)} & {*cells}
+        found = {*map(str.casefold, columns[place])}
         if missing := [value for value in values if value.casefold() not in found]:
             raise TableError(Where(place, missing[0]).no_row(titles, "the file"))
-        rows = [index for index in rows if cells[index] in found]
+        yield Filter(place, tuple(values))
+
+
+def _chosen_rows(columns: list[list[str]], filters: list[Filter]) -> list[int]:
+    rows = list(range(len(columns[0])))
+    for place, values, is_inverse in filters:
+        named = {*map(str.casefold, values)}
+        rows = [index for index in rows if (columns[place][index].casefold() in named) != is_inverse]
     if not rows:
-        raise TableError("where: no row has all of these values")
-    return rows, {place: [*map(shown, values)] for place, values in wanted.items()}
+        raise TableError("no row has all of the chosen values")
+    return rows
 
 
-def _question_on(
-    titles: list[str], place: int, column: list[str], cells: dict[int, str], choice: Choice
-) -> Question | None:
-    """The question that the column at ``place`` raises, or None if it casts doubt on no chosen row.
+def _harmless_values(title: str, place: int, counts: Counter[str]) -> set[str]:
+    if title in _CAUSES:
+        return {""}
+    is_row_number = place == 0 and not title and all(map(str.isdecimal, counts))  # as pandas writes them
+    is_own = marks.is_only_own(title, counts) and set(counts) - {""} != {"invalid"}  # which anybody may write
+    is_exempt = is_own or (is_row_number and len(counts) == counts.total())
+    return set(counts) if is_exempt else marks.harmless_values(title, counts)
 
-    ``column`` has all its cells, and ``cells`` those of the chosen rows, by line number.
-    """
-    has_causes = titles[place] in (_LOOKS, _COPY)
-    meanings = (
-        {**dict.fromkeys(column, STOP), "": PAY} if has_causes else marks.meanings(titles, place, column)
-    )
-    found = [meanings.get(cell, PAY) for cell in cells.values()]
-    usual = PAY if PAY in found or found[0] == STOP else found[0]
-    if not (doubted := [line for line, meaning in zip(cells, found, strict=True) if meaning != usual]):
-        return None
+
+def _examine(titles: list[str], place: int, in_file: Counter[str], cells: dict[int, str]) -> Column:
+    """The offers and the doubt of a column. ``cells`` are those of the chosen rows, by line number."""
+    title, harmless = titles[place], _harmless_values(titles[place], place, in_file)
     spellings = {cell.casefold(): cell for cell in reversed(cells.values())}
     counts = Counter(spellings[cell.casefold()] for cell in cells.values())
-    groups = defaultdict(list)
-    for rank, (value, _) in enumerate(counts.most_common() if len(counts) > 1 else ()):
-        groups[meanings[value] != PAY, 0 if has_causes else min(rank, LISTED_MAX)].append(value)
-    offers = []
-    for (is_risky, _), values in sorted(groups.items()):
-        label = f"{len(values):,} rarer values" if values[1:] else shown(values[0])
-        if has_causes:
-            label = titles[place] if is_risky else "the other rows"
-        where = choice.where + tuple(Where(place, value).text(titles) for value in values)
-        size = sum(counts[value] for value in values)
-        offers.append(Offer(label, size, is_risky, choice._replace(where=where)))
-    whole = choice._replace(allows_copies=True) if titles[place] == _COPY else choice._replace(all_rows=True)
-    says = f"says {quote_cell(cell)}" if (cell := cells[doubted[0]]) else "is empty"
-    cause = cell if has_causes else f"the column {_name(titles, place)} {says}"
-    cause += f" (rows in doubt: {len(doubted):,} of {len(cells):,})"
-    return Question(cause, doubted[0], [*offers, Offer("All rows", len(cells), True, whole)], titles[place])
+    if marks.has_currencies(title, in_file):  # the chosen rows may be in one that is rare in the file
+        harmless = marks.harmless_values(title, counts) | {cell for cell in in_file if len(counts) == 1}
+    named = counts.most_common(OFFERED_MAX)
+    offers = [Offer(value, shown(value), size, value in harmless) for value, size in named]
+    if title in _CAUSES:
+        offers = [Offer("", "the other rows", counts[""], True)] if counts[""] else []
+    if rest := len(cells) - sum(offer.size for offer in offers):
+        label = title if title in _CAUSES else f"{len(counts) - len(named):,} rarer values"
+        offers.append(Offer(None, label, rest, False))
+    doubted = [line for line, cell in cells.items() if spellings[cell.casefold()] not in harmless]
+    if not doubted:
+        return Column(place, title, offers)
+    usual = "" if "" in counts else named[0][0]
+    line = next((line for line in doubted if cells[line] != usual), doubted[0])
+    says = f"says {quote_cell(cells[line])}" if cells[line] else "is empty"
+    cause = cells[line] if title in _CAUSES else f"the column {_name(titles, place)} {says}"
+    if len(doubted) < len(cells):
+        cause += f" (rows in doubt: {len(doubted):,} of {len(cells):,})"
+    elif len(counts) > 1:
+        cause += ", and the rows differ there"
+    return Column(place, title, offers, line, cause)

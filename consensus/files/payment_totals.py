@@ -65,7 +65,7 @@ class Totals:
             "is_covered": is_covered,
             "payer_count": len(self.owed),
             "receiver_count": len(self.due),
-            "failing": {"no such account": self.strays, "its payer lacks the amount": [*uncovered]},
+            "failing": {"unknown_account": self.strays, "insufficient_funds": [*uncovered]},
             "payers": shown,
             "largest_amount": max((payer.amount for payer in shown), default=1),
             "checked_count": len(payers),

@@ -57,6 +57,12 @@ def row_of_totals(
     return None
 
 
+def ends_in_sums(columns: Sequence[Sequence[int]]) -> bool:
+    """Whether in all ``columns`` the last number is the sum of the same three or more right above it."""
+    sums = zip(*(accumulate(reversed(column[:-1])) for column in columns), strict=True)
+    return tuple(column[-1] for column in columns) in islice(sums, 2, None)
+
+
 def _sums_among(amounts: Sequence[int]) -> Iterator[tuple[int, slice]]:
     """Find the amounts that are sums of others. Yields the index of each, and the slice that it sums.
 

@@ -73,7 +73,7 @@ class TransferTable:
         header_line: the line number of the header; 0 if there is none.
         currencies: the currency of each amount, from its text or its format; "" if it shows none.
         looks: for each row, a note if the workbook hides any of it or strikes it out; else "".
-        faults: for the index of each amount that cannot be read, the reason. Such an amount is stored as 0.
+        faults: by the index of its row, the error for an empty account or an unreadable amount, which is 0.
     """
 
     senders: list[int]
@@ -89,11 +89,11 @@ class TransferTable:
     header_line: int
     currencies: list[str]
     looks: list[str]
-    faults: dict[int, str]
+    faults: dict[int, tuple[str, int, int]]
 
-    def check_amounts(self, indexes: Iterable[int]) -> None:
+    def check(self, indexes: Iterable[int]) -> None:
         for index in filter(self.faults.__contains__, indexes):
-            raise TableError(f"amount: {self.faults[index]}", self.lines[index], self.places[2])
+            raise TableError(*self.faults[index])
 
 
 def read(data: bytes, rows_max: int, *, allows_letters: bool = False, is_whole: bool = True) -> TransferTable:
@@ -102,8 +102,8 @@ def read(data: bytes, rows_max: int, *, allows_letters: bool = False, is_whole: 
     A header must name the columns of sender, receiver and amount, and other columns are ignored. A file
     without a header must have just these three. ``allows_letters`` lets accounts be letters, as in test sets.
 
-    Pass ``is_whole=False`` if only some rows will be paid. Unreadable amounts and mixed currencies are then
-    recorded in the result, and do not refuse the file.
+    Pass ``is_whole=False`` if only some rows will be paid. Empty accounts, unreadable amounts and mixed
+    currencies are then recorded in the result, and do not refuse the file.
 
     Raises:
         TableError: the file cannot be read, is ambiguous, or does not have 1 to ``rows_max`` transfers.
@@ -124,12 +124,15 @@ def read(data: bytes, rows_max: int, *, allows_letters: bool = False, is_whole: 
     except NoTextError as error:
         raise TableError(str(error)) from error
     try:
+        for row in rows[:HEADER_LINES]:
+            if row.cells[0].lstrip().startswith(("```", "~~~")):
+                raise TableError("is a Markdown fence; keep only the table inside it", row.number)
         rows = _split_at_spaces(rows, separator)
         table = _table_of(rows, separator, encoding, view, rows_max, allows_letters)
         if others:
             table.remarks.append(f"Only the sheet {name!r} is read, not {joined([*map(repr, others)])}.")
         if is_whole:
-            table.check_amounts(table.faults)
+            table.check(table.faults)
             if len(found := [*dict.fromkeys(filter(None, table.currencies))]) > 1:
                 cause = f"amount: is in {found[1]}, and those above are in {found[0]}"
                 raise TableError(cause, table.lines[table.currencies.index(found[1])], table.places[2])
@@ -450,19 +453,16 @@ def _column_name(place: int) -> str:
 
 def _parse_columns(
     body: list[Row], places: tuple[int, int, int], allows_letters: bool, encoding: str
-) -> tuple[tuple[list[int], ...], dict[int, str]]:
-    """Parse the senders, receivers and amounts. Also returns why any amount is unreadable, by row index.
-
-    An unreadable account refuses the whole file.
-    """
+) -> tuple[tuple[list[int], ...], dict[int, tuple[str, int, int]]]:
+    """Parse the senders, receivers and amounts. Also returns :attr:`TransferTable.faults`."""
     texts = [
         [cells[place].strip() if place < len(cells) else "" for place in places] for _, cells, *_ in body
     ]
-    if allows_letters and letter_account(texts[0][0]):
+    if allows_letters and letter_account(next((row[0] for row in texts if row[0]), "")):
         _replace_letters(body, texts, places)
     mark = _mark_among(text for row in texts for text in row)
     columns: tuple[list[int], ...] = ([], [], [])
-    faults = {}
+    faults: dict[int, tuple[str, int, int]] = {}
     for index, (row, row_texts) in enumerate(zip(body, texts, strict=True)):
         for column, field, text, place in zip(columns, _FIELDS, row_texts, places, strict=True):
             try:
@@ -472,11 +472,11 @@ def _parse_columns(
                     _check_format(row, place)
             except RowError as error:
                 number, cause = 0, f"{error}{NOT_UTF8 if is_guess(encoding) and not text.isascii() else ''}"
-                if field != "amount":
-                    is_sum = index and row is body[-1] and not any(map(str.isdecimal, row_texts[:2]))
-                    advice = "; delete this row if it is a total or a note" if is_sum else ""
-                    raise TableError(f"{field}: {cause}{advice}", row.number, place) from None
-                faults[index] = cause
+                if index and row is body[-1] and not any(map(str.isdecimal, row_texts[:2])):
+                    cause += "; delete this row if it is a total or a note"
+                if field != "amount" and any(map(str.isalnum, text)):
+                    raise TableError(f"{field}: {cause}", row.number, place) from None
+                faults.setdefault(index, (f"{field}: {cause}", row.number, place))
             column.append(number)
     return columns, faults
 
@@ -484,6 +484,8 @@ def _parse_columns(
 def _replace_letters(body: list[Row], texts: list[list[str]], places: tuple[int, int, int]) -> None:
     for row, row_texts in zip(body, texts, strict=True):
         for place, field in enumerate(_FIELDS[:2]):
+            if not row_texts[place]:
+                continue
             if (account := letter_account(row_texts[place])) is None:
                 cause = f"accounts are the letters A to J here, not {quote_cell(row_texts[place])}"
                 raise TableError(f"{field}: {cause}", row.number, places[place])

@@ -89,8 +89,8 @@ def test_preview_of_a_wide_file_shows_its_amounts_and_statuses(
     page = visit(width=width).open_live_page("/transactions/")
     preview(page, file)
     expect(page.locator(".remarks")).to_contain_text("'Status' says 'cancelled'")
-    page.get_by_role("button", name="All rows").click()
-    expect(page.get_by_role("button", name="Try every row")).to_be_visible()
+    page.get_by_role("button", name="This row").click()
+    expect(page.get_by_role("button", name="Pay a total of at most")).to_be_visible()
     amount = page.locator(".bulk-rows").get_by_role("cell", name="1250000")
     page.locator("#rows-title").evaluate("title => title.scrollIntoView()")
     expect(amount).to_be_in_viewport(ratio=0.95)
@@ -108,7 +108,7 @@ def test_preview_and_result_say_what_is_not_paid(visit: Visit, tmp_path: Path) -
     expect(page.locator(".answer > div").first).to_have_text(re.compile(r"at most\s*10\s*$"))
     remarks = [re.compile(text) for text in ("Left out: 1", "not 'Net pay'", "says 'cancelled'")]
     expect(page.locator(".remarks > li")).to_have_text(remarks)
-    page.get_by_role("button", name="Try every row").click()
+    page.get_by_role("button", name="Pay a total of at most").click()
     expect(page.locator("[data-state=complete] .remarks > li")).to_have_text(remarks)
 
 
@@ -121,7 +121,7 @@ def test_file_of_transfers_shows_its_statuses(visit: Visit, tmp_path: Path, axe:
     expect(page.locator(".bulk-payers > [data-kind=bad]")).to_have_text(
         re.compile("852.*has only", re.DOTALL)
     )
-    page.get_by_role("button", name="Try every row").click()
+    page.get_by_role("button", name="Pay a total of at most").click()
     expect(page.locator("[data-state=complete] .answer dd")).to_have_text(["1", "1"])
     assert not any(problems_by_layout(page, axe).values())
     with page.expect_download() as download:
@@ -151,11 +151,24 @@ def test_file_of_transfers_shows_its_statuses(visit: Visit, tmp_path: Path, axe:
         page.go_back()
     assert not any(problems_by_layout(page, axe).values())
     page.get_by_role("link", name="Do not pay").click()
+    page.get_by_role("link", name="All files and bulks").click()
+    expect(page.get_by_role("heading", name="Files and bulks")).to_be_visible()
     page.get_by_role("link", name="pay.csv").click()
     expect(page.locator("#bulk")).to_have_attribute("data-state", "complete")
     preview(page, file)
     page.get_by_role("button", name="anyway").click()
     expect(page.locator("[data-state=complete] .answer dd")).to_have_text(["1", "1"])
+
+
+def test_any_column_can_choose_rows(visit: Visit, tmp_path: Path) -> None:
+    file = tmp_path / "staff.csv"
+    file.write_text("from,to,amount,Department\n881,882,1,Sales\n881,883,2,IT\n")
+    page = visit().open_live_page("/transactions/")
+    preview(page, file)
+    page.get_by_text("Choose by Department").click()
+    page.get_by_role("checkbox", name="Sales").uncheck()
+    page.get_by_role("button", name="Only the ticked rows").click()
+    expect(page.get_by_role("button", name="Pay a total of 2")).to_be_visible()
 
 
 @pytest.mark.parametrize(

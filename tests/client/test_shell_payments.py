@@ -80,11 +80,11 @@ async def load(tmp_path, text, *answers, fails=False):
         "from,to,amount\n1,2,5\n2,3,4\n",
         "1;2;5\n2;3;4\n",
         "(1,2,5)\n(2,3,4)\n",
-        "id,transaction,from,to,amount,active\n1,a,1,2,5,yes\n2,b,2,3,4,yes\n",
+        "id,transaction,from,to,amount,active\n1,a,1,2,5,yes\n2,a,2,3,4,yes\n",
         "12 2027\nTop-up: N26\nfrom,to,amount\n1,2,5\n2,3,4\n",
         "(1) Rent\nfrom,to,amount\n1,2,5\n2,3,4\n",
         "# March\nA B 5\nB C 4\n",
-        "id,transaction,payer,payee,amount\n1,(a),1,2,5\n2,(b),2,3,4\n",
+        "id,transaction,payer,payee,amount\n1,(a),1,2,5\n2,(a),2,3,4\n",
         "from,to,amount,status\n7,8,9,committed\n1,2,5,not_run\n7,8,9,unknown\n2,3,4,\n",
     ],
 )

@@ -16,7 +16,7 @@ FORMULAS = ["=A1", "+A1", "-2+3", "@NOW()", "\t=A1", "  =A1", "\n=A1", "＝A1"]
 
 
 def download(data, indexes=None):
-    transfers, stored = bulk_files.read(data, Choice(), has_preview=True)
+    transfers, (_, stored) = bulk_files.read(data, Choice(all_rows=True), has_preview=True)
     statuses = ["insufficient_funds"] * len(transfers.amounts)
     sheet = decode(stored, transfers)
     return as_csv(sheet, statuses, indexes or range(len(statuses))).encode()
@@ -27,7 +27,7 @@ def cells(text):
 
 
 def transfers_of(data):
-    return list(zip(*bulk_files.read(data, Choice(), has_preview=False)[0], strict=True))
+    return list(zip(*bulk_files.read(data, Choice(all_rows=True), has_preview=False)[0], strict=True))
 
 
 def test_text_is_escaped_once_and_the_download_pays_the_same():
@@ -65,6 +65,6 @@ def test_a_name_cannot_begin_a_row_or_a_formula():
 def test_a_download_never_pays_its_committed_rows_whatever_else_it_has(titles):
     others = ",".join(["new"] * len(titles.split(",")))
     data = f"from,to,amount,{titles}\n1,2,3,{others}\n1,2,4,{others}\n".encode()
-    transfers, stored = bulk_files.read(data, Choice(), has_preview=True)
+    transfers, (_, stored) = bulk_files.read(data, Choice(all_rows=True), has_preview=True)
     text = as_csv(decode(stored, transfers), ["committed", "not_run"], range(2))
     assert bulk_files.read(text.encode(), Choice(), has_preview=True)[0].amounts == [4]

@@ -7,6 +7,7 @@ import importlib
 import re
 import zlib
 from array import array
+from collections import Counter
 
 import msgspec
 import pytest
@@ -64,7 +65,7 @@ async def test_each_transfer_has_a_status_and_a_repeat_sends_nothing(site: Site,
 @pytest.mark.parametrize(
     "data",
     [
-        b'\xef\xbb\xbfAmount;Note;To;From\r\n7,00;"a;\nb";2;1\r\n\r\n7;\xe9;40;1\r\n;;;\r\n1;;4;3',
+        b'\xef\xbb\xbfAmount;Memo;To;From\r\n7,00;"a;\nb";2;1\r\n\r\n7;\xe9;40;1\r\n;;;\r\n1;;4;3',
         "sep=\t\nsender\treceiver\tamount\n1\t2\t7\n1\t40\t7\n3\t4\t1\n".encode("utf-16"),
         gzip.compress(b"1, 2, 7\n1, 40, 7\n3, 4, 1\n", mtime=0),
     ],
@@ -330,6 +331,11 @@ class Clerk:
     async def preview(self, text: str) -> str:
         return (await self.upload(text)).headers["location"]
 
+    async def choose(self, url: str, ticks: dict[int, str]) -> str:
+        """Ticks offers, given as digits, in each column, and returns the next preview."""
+        fields = "".join(f"&column-{place}={digit}" for place, digits in ticks.items() for digit in digits)
+        return (await self.site.form(url, do=f"choose{fields}")).headers["location"]
+
     async def confirm(self, url: str, **fields: str) -> str:
         from bankweb.ledger.gateway import incarnation
 
@@ -339,7 +345,9 @@ class Clerk:
 
 
 @pytest.fixture
-async def clerk(site: Site, settings) -> Clerk:
+async def clerk(site: Site, bank: FakeBank, settings) -> Clerk:
+    # A row that a preview has left out is sent from an id that the bank lacks, so it aborts.
+    bank.balances, bank.versions = Counter(bank.balances), Counter(bank.versions)
     await site.sign_in()
     clerk = Clerk(site, settings.CSRF_COOKIE_NAME)
     await clerk.read("/transactions/")
@@ -347,7 +355,7 @@ async def clerk(site: Site, settings) -> Clerk:
 
 
 def hidden_fields(page: str) -> dict[str, str]:
-    return dict(re.findall(r'type="hidden" name="(seen|shown_in)" value="(\w+)"', page))
+    return dict(re.findall(r'type="hidden" name="(?!csrf|do)(\w+)" value="([\w ]+)"', page))
 
 
 async def two_days_pass() -> None:
@@ -508,7 +516,7 @@ async def test_a_preview_shows_the_row_that_will_fail_and_hides_no_single_row(
 
 
 async def test_a_preview_counts_transfers_and_excepts_the_rows_that_it_left_out(clerk: Clerk):
-    text = "from,to,amount,Status\n1,2,3,committed\n1,2,4,new\n1,3,5,\n"
+    text = "from,to,amount,Status\n1,2,3,committed\n1,2,2,new\n1,3,1,\n"
     await clerk.confirm(await clerk.preview(text))
     page = await clerk.read(await clerk.preview(text))
     assert "Pay 2 transfers anyway" in page and "Left out: 1" in page
@@ -517,12 +525,12 @@ async def test_a_preview_counts_transfers_and_excepts_the_rows_that_it_left_out(
 async def test_a_previews_total_leaves_out_the_rows_that_will_fail(clerk: Clerk):
     page = await clerk.read(await clerk.preview("1,2,7\n1,99999,100\n3,4,11\n2,5,17\n"))
     assert re.findall(r"<dd>\s*(\d+)", page)[0] == "24", "account 2 can pay 17 with the 7 that it gets"
-    assert re.findall(r"Line (\d) will fail", page) == ["2", "3"]
+    assert re.findall(r"Line (\d) is left out", page) == ["2", "3"]
 
 
 async def test_a_preview_names_the_rows_that_will_fail_in_their_order(clerk: Clerk):
     page = await clerk.read(await clerk.preview("1,2,3\n3,4,30\n5,99999,1\n"))
-    assert re.findall(r"Line (\d) will fail", page) == ["2", "3"]
+    assert re.findall(r"Line (\d) is left out", page) == ["2", "3"]
     assert "may fail" not in page
 
 
@@ -533,10 +541,10 @@ DOUBTFUL = (
 
 async def test_a_preview_pays_nothing_until_each_question_has_had_its_click(clerk: Clerk, bank: FakeBank):
     url = await clerk.preview(DOUBTFUL)
-    for line, offer in ((4, "0"), (5, "0"), (3, "2")):
-        await clerk.confirm(url)
-        assert f"Line {line}:" in await clerk.read(url) and not bank.submitted
-        (url,) = {(await clerk.site.form(url, offer=offer)).headers["location"] for _ in range(2)}
+    await clerk.confirm(url)
+    assert re.findall(r"Line (\d):", await clerk.read(url)) == ["4", "5", "3"]
+    assert await clerk.choose(url, {4: "0"}) == url and not bank.submitted
+    (url,) = {await clerk.choose(url, {0: "012", 4: "0", 5: "0", 9: "01"}) for _ in range(2)}
     await clerk.confirm(url)
     assert [bank.balances[account] for account in (2, 3, 4)] == [12, 10, 10]
 
@@ -546,11 +554,49 @@ async def test_the_ticked_values_are_paid_whatever_the_amounts_of_the_others(cle
     boxes = re.findall(
         r'value="(\d)"\s*(checked)?>\s*<span class="breaks">&#x27;(\w+)', await clerk.read(url)
     )
-    assert boxes == [("0", "checked", "open"), ("1", "", "void"), ("2", "", "later")]
-    assert (await clerk.site.form(url, offer="3")).headers["location"] == url
+    assert boxes == [("0", "", "void"), ("1", "checked", "open"), ("2", "", "later")]
+    assert (await clerk.site.form(url, do="all")).headers["location"] == url
     assert "line 4: amount" in await clerk.read(url)
-    await clerk.confirm((await clerk.site.form(url, offer="0&offer=2")).headers["location"])
+    await clerk.confirm(await clerk.choose(url, {3: "12"}))
     assert [bank.balances[account] for account in (2, 3, 4)] == [11, 12, 10]
+
+
+async def test_a_column_that_raises_no_doubt_can_choose_rows(clerk: Clerk, bank: FakeBank):
+    url = await clerk.preview("from,to,amount,Department\n1,2,1,Sales\n1,3,2,IT\n")
+    assert "Pay a total of 3" in await clerk.read(url)
+    await clerk.confirm(await clerk.choose(url, {3: "1"}))
+    assert [bank.balances[account] for account in (2, 3)] == [10, 12]
+
+
+@pytest.mark.parametrize("is_interrupted", [False, True])
+async def test_a_confirmation_pays_no_row_that_its_preview_has_left_out(clerk, bank, is_interrupted):
+    url = await clerk.preview("1,2,1\n3,4,50\n5,99999,9\n")
+    page = await clerk.read(url)
+    bank.balances[3], bank.balances[99_999] = 100, 0
+    bank.verdicts = ["refused:no_majority"] * is_interrupted
+    await clerk.confirm(url, **hidden_fields(page))
+    await clerk.confirm(url)
+    assert [bank.balances[account] for account in (2, 4, 99_999)] == [11, 10, 0]
+    statuses = (await clerk.site.get(f"/api{url}")).json["statuses"]
+    assert statuses == ["committed", "insufficient_funds", "unknown_account"]
+
+
+async def test_a_question_that_an_earlier_release_has_stored_pays_nothing(clerk: Clerk, bank: FakeBank):
+    from bankweb.ledger.models import BulkTransfers
+
+    url = await clerk.preview("1,2,1\n")
+    sheet = {"header": [], "places": [0, 1, 2], "lines": [], "rows": [], "question": [], "source": b"1,2,1"}
+    await BulkTransfers.objects.aupdate(file=zlib.compress(msgspec.msgpack.encode(sheet)))
+    assert "Upload the file again" in await clerk.read(await clerk.confirm(url)) and not bank.submitted
+
+
+async def test_every_file_is_listed_and_is_found_by_its_name(clerk: Clerk, monkeypatch):
+    monkeypatch.setattr("bankweb.ledger.files.bulk_pages.LISTED_MAX", 5)
+    url = await clerk.confirm(await clerk.preview("1,2,1\n"))
+    for key in "abcde":
+        await send(clerk.site, key=key)
+    assert url in await clerk.read("/transactions/?q=PAY.c") and url not in await clerk.read("/transactions/")
+    assert "?skip=5" in await clerk.read(URL[4:]) and url in await clerk.read(f"{URL[4:]}?skip=5")
 
 
 async def test_all_rows_over_rest_leaves_out_only_what_may_be_paid(site: Site, bank: FakeBank):

@@ -2,12 +2,12 @@
 
 import pytest
 
-from tests.site.test_bulks import URL, clerk, restore, send, settled, short_waits  # noqa: F401
+from tests.site.test_bulks import URL, clerk, restore, send, settled, short_waits, two_days_pass  # noqa: F401
 from tests.site.test_loads import CHAIN, operator, times_paid  # noqa: F401
 
 # ruff: noqa: F811
 
-MARKED = "Invoice,From,To,Amount,Status\nA,1,2,1,open\nB,2,3,2,paid\nC,3,4,3,approved\n"
+MARKED = "Invoice,From,To,Amount,Status\n1,1,2,1,open\n2,2,3,2,paid\n3,3,4,3,approved\n"
 BOTH = "--where Status=open --where Status=approved"
 
 
@@ -21,16 +21,15 @@ async def test_rows_that_were_chosen_elsewhere_are_not_paid_again(operator, cler
     if "REST" in payer:
         await send_chosen(site, MARKED, "Status=open")
     else:
-        chosen = await site.form(await clerk.preview(MARKED), offer="0")
-        await clerk.confirm(chosen.headers["location"])
-    output = await operator.load(BOTH, MARKED, fails=True)
+        await clerk.confirm(await clerk.choose(await clerk.preview(MARKED), {0: "012", 4: "0"}))
+    output = await operator.load(BOTH, f"{MARKED}4,5,6,1,paid\n", fails=True)
     assert "of line 2 were paid" in output and payer in output and times_paid(bank) == [1, 0, 0]
-    await operator.load("--where Status=approved", MARKED)
+    assert "paid them before: line 2" in await operator.load(f"{BOTH} --allow-repeats", MARKED)
     assert times_paid(bank) == [1, 0, 1]
 
 
 async def test_the_unpaid_download_is_not_paid_after_its_original(operator, clerk, bank):
-    text = "Invoice,From,To,Amount\nA,1,2,5\nB,3,4,15\n"
+    text = "Invoice,From,To,Amount\n1,1,2,5\n2,3,4,15\n"
     unpaid = await clerk.read(f"{await clerk.confirm(await clerk.preview(text))}?format=csv&rows=unpaid")
     bank.balances[3] = 100
     await operator.load(text=text)
@@ -47,13 +46,40 @@ async def test_a_corrected_file_names_every_line_that_was_paid_in_however_many_p
 
 
 async def test_an_equal_transfer_of_another_month_is_paid_once_it_is_allowed(operator, site, bank):
-    text = "Invoice,From,To,Amount,Month\nA,1,2,1,Jan\nB,1,2,1,Feb\n"
+    text = "Invoice,From,To,Amount,Month\n1,1,2,1,Jan\n2,1,2,1,Feb\n"
     await send_chosen(site, text, "Month=Jan")
+    text += "3,1,2,1,Mar\n"
     output = await operator.load("--where Month=Feb", text, fails=True)
     assert "of line 3 were paid before, or may have been, by a REST request" in output
     await operator.load("--where Month=Feb --allow-repeats", text)
     await operator.load("--where Month=Feb --allow-repeats", text, fails=True)
     assert bank.balances[2] == 12
+
+
+async def test_a_file_that_rest_has_paid_is_compared_for_as_long_as_an_upload(operator, clerk, site):
+    await send(site, b"1,2,1\n3,4,30\n")
+    await two_days_pass()
+    await send(site, b"7,8,1\n", key="prunes")
+    assert "anyway" in await clerk.read(await clerk.preview("1,2,1\n3,4,3\n"))
+    assert "of line 1 were paid" in await operator.load(text="1,2,1\n3,4,3\n", fails=True)
+
+
+async def test_a_load_again_that_paid_nothing_does_not_outlive_a_restore(operator, bank):
+    await operator.load()
+    bank.verdicts = ["refused:no_majority"]
+    await operator.load("--again", fails=True)
+    restore(bank, slot=3)
+    assert "already paid" in await operator.load("--allow-repeats", fails=True)
+
+
+async def test_parts_that_a_backup_has_added_without_their_keys_still_count(operator, bank):
+    from bankweb.ledger.files.bulks import forgotten_key
+    from bankweb.ledger.models import Bulk
+
+    await operator.load()
+    async for row in Bulk.objects.all():
+        await Bulk.objects.filter(id=row.id).aupdate(key=forgotten_key(row.id))
+    assert "already paid" in await operator.load("--allow-repeats", fails=True)
 
 
 async def test_lines_are_named_across_the_pieces_of_a_long_file(operator, site, monkeypatch):

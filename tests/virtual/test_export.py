@@ -2,16 +2,19 @@
 
 import asyncio
 import csv
+from collections import defaultdict
 from datetime import datetime
 
 import pytest
 
 from consensus.backups import backup, restoring
 from consensus.cli import history as history_command
+from consensus.cli.bench.replay import prepare_trace, refuse_own_history
+from consensus.cli.common.command import UsageError
 from consensus.client.errors import HistoryError, OperatorError
 from consensus.client.history_export import HEADER, LINES_MAX, Export
 from consensus.node import history as node_history
-from tests.virtual.bank import Setup, on_virtual_bank
+from tests.virtual.bank import SECRET, Setup, on_virtual_bank
 
 SMALL = {"consensus.node.notes:BLOCK_ROWS": 2, "consensus.client.history_export:SILENCE_MAX_S": 4}
 TWO = Setup(clusters=2, accounts=20, constants=SMALL)
@@ -181,3 +184,17 @@ async def test_the_status_notices_a_deleted_file(bank, monkeypatch, capsys):
     next(bank.folder.glob("node-1/*/history/*.blocks")).unlink()
     await history_command._status({"json": False})
     assert "lacks" in capsys.readouterr().out
+
+
+@on_virtual_bank(TWO)
+async def test_a_bank_refuses_to_replay_its_own_export_but_not_anothers(bank, tmp_path):
+    async def replay(row):
+        (file := tmp_path / "history.csv").write_text(f"{HEADER.decode()}{','.join(row.values())}\n")
+        with prepare_trace(defaultdict(lambda: None, replay=str(file)), 20) as trace:
+            await refuse_own_history(trace, bank.topology, SECRET)
+
+    await pay(bank, PAYMENTS[:3])
+    rows, _ = await export(bank)
+    await replay(rows[0] | {"id": f"{'ab' * 16}-1"})
+    with pytest.raises(UsageError, match="is the bank's own history"):
+        await replay(rows[0])

@@ -21,8 +21,8 @@ from msgspec.structs import asdict
 from bankweb.identity import action_log
 from bankweb.ledger.books import owners
 from bankweb.ledger.books.owners import Owners
-from bankweb.ledger.files import bulks
-from bankweb.ledger.files.bulk_statuses import INTERRUPTED, saved_codes
+from bankweb.ledger.files import bulk_loads, bulks
+from bankweb.ledger.files.bulk_statuses import INTERRUPTED, LOADS, saved_codes
 from bankweb.ledger.gateway import Legs
 from bankweb.ledger.lookup import undone
 from bankweb.ledger.models import (
@@ -257,6 +257,8 @@ def _bulk(merge: Merge, here: Owners, bulk: chunks.Bulk) -> bool:
     row, stored = bulk.row, Bulk.objects.filter(pk=bulk.row.id)
     values = asdict(row) | {"is_draft": False, "runner": ""}
     del values["owner"], values["key"]
+    if bulk.file and not row.file_hash:  # a backup of release 0.12
+        values["file_hash"] = bulk_loads.digest_in(bulk.file) if row.owner == LOADS else row.body_hash
     if row.ended is None:
         values |= {"ended": row.updated, "reason": "interrupted", "detail": INTERRUPTED}
     owner, present = here.here(row.owner), stored.select_for_update().first()

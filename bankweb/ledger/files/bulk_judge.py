@@ -24,7 +24,7 @@ from django.utils.timezone import now
 
 from bankweb.ledger import schemas
 from bankweb.ledger.files import bulk_loads, bulk_starts, bulks
-from bankweb.ledger.files.bulk_statuses import LOADS, NOT_RUN
+from bankweb.ledger.files.bulk_statuses import LOADS, NOT_RUN, is_outlived
 from bankweb.ledger.files.bulks import Transfers
 from bankweb.ledger.gateway import incarnation
 from bankweb.ledger.lookup import undone
@@ -99,38 +99,60 @@ async def record_of(digest: str, size: int) -> Record:
     # These two first, so that a restore or a payment during the rest makes the answer outdated.
     as_of, last_start = incarnation(), await bulk_starts.last()
     numbered = sorted(await bulks.newest(bulk_loads.parts_of(digest)), key=bulk_loads.number_of)
-    whole = await bulks.newest(_wholes_of(digest) & Q(size=size))
+    others = await bulks.newest(_of_file(digest) & ~bulk_loads.parts_of(digest))
     after_last = bulk_loads.number_of(numbered[-1]) + 1 if numbered else 0
     next_number = await read(bulk_loads.first_unspent, digest, after_last)
-    rows = list(heapq.merge(whole[::-1], numbered, key=attrgetter("created")))
+    if any(row.owner == LOADS for row in others):  # a backup has added parts that had the same numbers
+        numbered.sort(key=attrgetter("created"))
+    rows = list(heapq.merge(others[::-1], numbered, key=attrgetter("created")))
     requests = [each for some in batched(rows, READ_AT_ONCE, strict=False) for each in await _read(some)]
-    places = await bulk_loads.places_of(numbered)
-    parts = [_part_of(each, places.get(each.row.id, Part(range(size)))) for each in requests]
+    places = await bulk_loads.places_of(
+        [row for row in rows if row.owner == LOADS or row.body_hash != digest]
+    )
+    parts = [_part_of(each, places.get(each.row.id), size) for each in requests]
+    renewed: Sequence[int] = ()
+    for index, part in enumerate(parts):
+        if part.renews:
+            renewed = () if _is_undone(requests[index:]) else part.renews
+            parts[index] = part._replace(renews=renewed)
 
     # A request that has expired may have paid any row. It stands at the latest time that it can be of.
     expired = Part(range(size), statuses=[UNKNOWN] * size)
     if await read(spent_keys.among, [spent_keys.of_bulk(LOADS, digest)]):
         expired_by = now() - datetime.timedelta(hours=settings.KEY_HOURS)
         parts.insert(sum(each.row.created < expired_by for each in requests), expired)
-    if len(places) < next_number:
+    if sum(row.id in places for row in numbered) < next_number:
         parts.insert(0, expired)
     statuses = await asyncio.to_thread(statuses_of, size, parts)
     is_running = any(row.ended is None for row in rows)
-    renewed = next((list(part.renews) for part in reversed(parts) if part.renews), [])
-    return Record(schemas.LoadedFile(statuses, next_number, as_of, is_running, last_start, renewed), requests)
+    file = schemas.LoadedFile(statuses, next_number, as_of, is_running, last_start, list(renewed))
+    return Record(file, requests)
 
 
-def _wholes_of(digest: str) -> Q:
-    return Q(body_hash=digest) & ~Q(owner=LOADS)
+def _of_file(digest: str) -> Q:
+    """The requests that have sent rows of this file, or just the same transfers."""
+    return Q(file_hash=digest) | (Q(body_hash=digest) & ~Q(owner=LOADS))
 
 
-def _part_of(sent: Sent, place: Part) -> Part:
+def _is_undone(since_renewal: list[Sent]) -> bool:
+    """Whether a reset or a restore has undone the first of these requests, with which ``load --again`` began.
+
+    That request pays nothing. Only a later payment that the bank has kept shows that the backup was younger.
+    """
+    renewal = since_renewal[0].row
+    beside_it = (each for each in since_renewal if each.row.incarnation == renewal.incarnation)
+    return is_outlived(renewal) and not any(COMMITTED in each.statuses for each in beside_it)
+
+
+def _part_of(sent: Sent, place: Part | None, size: int) -> Part:
     """Add the statuses of the request ``sent`` to ``place``, which says which rows of the file it covers.
 
     The rows that an unfinished request has yet to send count as unknown, so that nobody else pays them.
     """
+    if place is None and sent.row.size != size:  # it has expired just now
+        return Part(range(size), statuses=[UNKNOWN] * size)
     statuses = _with_rest_unknown(sent.statuses) if bulks.can_continue(sent.row) else sent.statuses
-    return place._replace(statuses=statuses)
+    return (place or Part(range(size)))._replace(statuses=statuses)
 
 
 def _with_rest_unknown(statuses: list[str]) -> list[str]:
@@ -164,7 +186,7 @@ async def _sharing(comparison: Comparison, among: Q) -> AsyncIterator[tuple[Sent
 async def _candidates(among: Q) -> list[Bulk]:
     rows: dict[str, Bulk] = {}
     room = COMPARED_MAX
-    for which in (UNFINISHED, ~Q(name=""), Q(name="")):  # so that programs do not crowd out files
+    for which in (UNFINISHED, bulks.IS_FILE, ~bulks.IS_FILE):  # so that programs do not crowd out files
         for row in await bulks.newest(which & among, room // REQUEST_WEIGHT):
             if row.id not in rows and (weight := max(row.size, REQUEST_WEIGHT)) <= room:
                 rows[row.id] = row
@@ -179,12 +201,13 @@ async def overlaps(digest: str, transfers: Transfers, *, is_renewed: bool) -> li
     user has asked with ``load --again`` to pay the rows anew. All requests from before that are then left out
     too.
     """
-    among = ~bulk_loads.parts_of(digest)
-    if is_renewed and (renewals := await bulks.newest(bulk_loads.parts_of(digest) & Q(size=0), 1)):
+    loads = Q(owner=LOADS, file_hash=digest)
+    among = ~loads
+    if is_renewed and (renewals := await bulks.newest(loads & Q(size=0), 1)):
         among &= Q(created__gt=renewals[0].created)
     comparison, found = await asyncio.to_thread(Comparison, transfers), []
     async for (row, statuses), earlier in _sharing(comparison, among):
-        is_in_record = row.body_hash == digest and row.owner != LOADS
+        is_in_record = digest in (row.body_hash, row.file_hash) and row.owner != LOADS
         kinds = (() if is_in_record else MAY_BE_PAID, (NOT_RUN, UNKNOWN) if bulks.can_continue(row) else ())
         paid, waiting = [await asyncio.to_thread(comparison.take, earlier, statuses, each) for each in kinds]
         if paid or waiting:
@@ -216,9 +239,10 @@ async def verdict_on(draft: Bulk, transfers: Transfers) -> Verdict:
     payers = [each.row.id for each in record.requests if each.may_pay]
     by_file: dict[str, list[tuple[Sent, Transfers]]] = {}
     comparison = await asyncio.to_thread(Comparison, transfers)
-    async for sent, earlier in _sharing(comparison, ~bulk_loads.parts_of(digest) & ~_wholes_of(digest)):
+    async for sent, earlier in _sharing(comparison, ~_of_file(digest)):
         if sent.may_pay:
-            by_file.setdefault(bulk_loads.file_of(sent.row) or sent.row.id, []).append((sent, earlier))
+            file = sent.row.file_hash if sent.row.owner == LOADS else sent.row.id
+            by_file.setdefault(file, []).append((sent, earlier))
             payers.append(sent.row.id)
     repeats = _own_repeat(record) + await asyncio.to_thread(_other_repeats, transfers, by_file.values())
     is_repeat = any(each.would_pay_twice for each in repeats)

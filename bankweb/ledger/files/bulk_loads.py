@@ -4,6 +4,7 @@ Each part is a bulk request, whose Idempotency-Key consists of the file's digest
 users share these keys, so a part is paid once even if two users load the file.
 """
 
+import zlib
 from collections.abc import Sequence
 
 import msgspec
@@ -35,11 +36,6 @@ def parts_of(digest: str) -> Q:
     return Q(owner=LOADS, key__startswith=f"{digest}-")
 
 
-def file_of(row: Bulk) -> str:
-    """The digest of the file of which ``row`` is a part; empty if it is none."""
-    return row.key.rpartition("-")[0] if row.owner == LOADS else ""
-
-
 def number_of(row: Bulk) -> int:
     return int(row.key.rpartition("-")[2])
 
@@ -50,13 +46,19 @@ def first_unspent(digest: str, number: int) -> int:
     return number
 
 
-async def places_of(parts: Sequence[Bulk]) -> dict[str, Part]:
-    """For each part, by its id, the rows of the file that it pays, or that it marks to be paid again.
+async def places_of(rows: Sequence[Bulk]) -> dict[str, Part]:
+    """For each request, by its id, the rows of its file that it pays, or that it marks to be paid again.
 
-    The result has no statuses. Parts that have expired meanwhile are missing from it.
+    The result has no statuses. Requests that have expired meanwhile are missing from it.
     """
-    stored = await bulks.files_by_id(parts, _decoded)
-    return {bulk_id: Part(each.part.rows, each.part.renews) for bulk_id, each in stored.items()}
+    parts = await bulks.files_by_id([row for row in rows if row.owner == LOADS], _decoded)
+    chosen = await bulks.files_by_id([row for row in rows if row.owner != LOADS], paid_sheet.indexes_of)
+    places = {bulk_id: Part(each.part.rows, each.part.renews) for bulk_id, each in parts.items()}
+    return places | {bulk_id: Part(indexes) for bulk_id, indexes in chosen.items()}
+
+
+def digest_in(compressed: bytes) -> str:
+    return _decoded(zlib.decompress(compressed)).part.file
 
 
 def _decoded(file: bytes) -> _Stored:
@@ -71,7 +73,7 @@ async def send(
     Raises Problem (422) if another request has sent this part, or has begun to pay the file.
     """
     sheet = msgspec.structs.asdict(paid_sheet.of_columns(transfers))
-    file = msgspec.msgpack.encode({**sheet, "part": part, "sent_under": key})
+    file = bulks.File(part.file, msgspec.msgpack.encode({**sheet, "part": part, "sent_under": key}))
     guard = None if part.last_start is None else Guard(part.last_start, part.file, parts_of(part.file))
     shared_key = f"{part.file}-{part.number}"
     try:

@@ -9,13 +9,13 @@ from typing import Any, Final
 
 from django.contrib import messages
 from django.db.models import Q
-from django.http import Http404, HttpRequest, HttpResponse
+from django.http import Http404, HttpRequest, HttpResponse, QueryDict
 from django.shortcuts import redirect, render
-from django.views.decorators.http import require_http_methods, require_POST
+from django.views.decorators.http import require_http_methods
 
 from bankweb import store
 from bankweb.identity.action_log import actor_of
-from bankweb.ledger.files import bulk_files, bulk_judge, bulk_previews, bulk_starts, bulks
+from bankweb.ledger.files import bulk_files, bulk_judge, bulk_previews, bulk_starts, bulks, undone_bulks
 from bankweb.ledger.files.bulk_starts import Guard
 from bankweb.ledger.files.bulk_statuses import NOT_RUN, RUNNING
 from bankweb.ledger.forms import BulkForm
@@ -30,12 +30,13 @@ from bankweb.rest.views import attachment
 from consensus.client.results import COMMITTED, UNKNOWN
 from consensus.files.marks import MAY_BE_PAID
 from consensus.files.paid_sheet import Sheet, as_csv, decode, remarks_of
-from consensus.files.payable import Choice
+from consensus.files.payable import Choice, Column
 
 FORM_WAIT_S: Final = 0.5
 ROWS_SHOWN: Final = 20
 PREVIEW_ROWS: Final = 5
 REPEATS_SHOWN: Final = 5
+LISTED_MAX: Final = 50
 CELLS_MAX: Final = 120
 CELL_WORDS: Final = {"bad": "unpaid", "warn": "to check", "open": "to go", "good": "paid"}
 """The word for each kind of transfer status, in the picture of a file's progress.
@@ -45,12 +46,16 @@ The kinds are ordered from worst to best, because a cell that covers several tra
 OUTDATED: Final = (
     "Nothing was paid: the bank may have been reset or restored since the preview. Check it again."
 )
+FAILURES: Final = {"unknown_account": "no such account", "insufficient_funds": "its payer lacks the amount"}
+"""Why a preview leaves a row out, by the status that the row then gets."""
 OVERTAKEN: Final = "Nothing was paid: some of these transfers have been sent meanwhile."
 
 
-@require_POST
+@require_http_methods(["GET", "HEAD", "POST"])
 async def upload(request: HttpRequest) -> HttpResponse:
-    """``/transactions/bulk/``: reads a file, and redirects to its preview. Nothing is paid yet."""
+    """``/transactions/bulk/``: lists the requests. A POST reads a file, and redirects to its preview."""
+    if request.method != "POST":
+        return await _listing(request)
     form = BulkForm(request.POST, request.FILES)
     if form.is_valid():
         file = form.cleaned_data["file"]
@@ -66,6 +71,17 @@ async def upload(request: HttpRequest) -> HttpResponse:
     return await render_transactions(request, {"bulk_form": form}, status=422)
 
 
+async def _listing(request: HttpRequest) -> HttpResponse:
+    skip = int(text) if (text := request.GET.get("skip", "")[:9]).isdecimal() else 0
+    rows = await bulks.newest(Q(size__gt=0), LISTED_MAX + 1, skip)
+    tags = await asyncio.gather(*map(undone_bulks.tag_of, rows[:LISTED_MAX]))
+    tagged = [
+        (row, "unfinished" if bulks.is_unfinished(row) else tag) for row, tag in zip(rows, tags, strict=False)
+    ]
+    older = skip + LISTED_MAX if rows[LISTED_MAX:] else None
+    return render(request, "bulks.html", {"bulks": tagged, "older": older})
+
+
 async def _draft(request: HttpRequest, key: str, name: str, data: bytes, choice: Choice) -> Bulk:
     """Read an uploaded file, and store it as a draft: a bulk request that is not paid until confirmed.
 
@@ -73,9 +89,9 @@ async def _draft(request: HttpRequest, key: str, name: str, data: bytes, choice:
     hash of the file and of the chosen rows (``choice``) is added to it. Another file or choice then makes a
     new request, while the same ones find the earlier request.
     """
-    transfers, sheet = await asyncio.to_thread(bulk_files.read, data, choice, has_preview=True)
+    transfers, file = await asyncio.to_thread(bulk_files.read, data, choice, has_preview=True)
     key = f"{key}-{hashlib.sha256(data + repr(choice).encode()).hexdigest()[:32]}"
-    return await bulks.draft(actor_of(request), keys.owner_of(request), key, transfers, name, sheet)
+    return await bulks.draft(actor_of(request), keys.owner_of(request), key, transfers, name, file)
 
 
 @require_http_methods(["GET", "HEAD", "POST"])
@@ -85,8 +101,8 @@ async def bulk(request: HttpRequest, bulk_id: str) -> HttpResponse:
     ``?format=csv`` downloads the file with the status of each row. With ``&rows=unpaid``, it has only the
     rows that did not run.
 
-    A POST sends the rows that have not run, or with ``do=drop`` gives them up. If the preview has asked which
-    rows to pay, the field ``offer`` has the answer.
+    A POST sends the rows that have not run, or with ``do=drop`` gives them up. On a preview,
+    ``do=choose`` and ``do=all`` answer which rows to pay, and lead to another preview.
     """
     try:
         row = await bulks.find(bulk_id)
@@ -115,9 +131,10 @@ async def _act(request: HttpRequest, row: Bulk) -> Bulk:
         await bulks.drop_rest(row, actor_of(request))
     elif row.is_draft:
         sheet = await _sheet_of(row, await bulks.transfers_of(row))
-        if sheet.question:
-            if (choice := sheet.question.answer(request.POST.getlist("offer"))) is None:
-                raise Problem("conflict", "Nothing was paid: choose the rows first.")
+        if sheet.doubts and "do" not in request.POST:
+            raise Problem("conflict", "Nothing was paid: choose the rows first.")
+        if "do" in request.POST:
+            choice = _choice_in(request.POST, sheet)
             try:
                 return await _draft(request, row.id, row.name, sheet.source, choice)
             except store.StoreError as error:
@@ -125,7 +142,7 @@ async def _act(request: HttpRequest, row: Bulk) -> Bulk:
         shown_in = incarnation()
         if request.POST.get("shown_in") != str(shown_in):
             raise Problem("conflict", OUTDATED)
-        await _confirm(row, actor_of(request), request.POST.get("seen", ""), shown_in)
+        await _confirm(row, request, shown_in)
     elif bulks.is_unfinished(row):  # any other may expire now, and its key would then pay all of it again
         guard = Guard(await bulk_starts.last(), row.body_hash, Q(id=row.id))
         if later := await bulk_judge.payer_of_rest(row):
@@ -135,22 +152,55 @@ async def _act(request: HttpRequest, row: Bulk) -> Bulk:
     return row
 
 
-async def _confirm(row: Bulk, actor: str, seen: str, shown_in: int) -> None:
+def _choice_in(form: QueryDict, sheet: Sheet) -> Choice:
+    """Add what the user has ticked in ``form`` to the choice that has led to ``sheet``."""
+    if form.get("do") == "all":
+        return sheet.choice._replace(all_rows=True)
+    filters = list(sheet.choice.filters)
+    for column in _choosers(sheet):
+        numbers = form.getlist(f"column-{column.place}")
+        ticked = [number for number in range(len(column.offers)) if str(number) in numbers]
+        if not ticked:
+            raise Problem(
+                "conflict", f"Nothing was paid: tick some rows under {column.title or 'each column'}."
+            )
+        if column.cause or len(ticked) < len(column.offers):
+            filters.append(column.filter(ticked))
+    return sheet.choice._replace(filters=tuple(filters))
+
+
+def _choosers(sheet: Sheet) -> list[Column]:
+    return sorted((each for each in sheet.columns if each.offers[1:]), key=lambda each: not each.cause)
+
+
+def _left_out_in(form: QueryDict, size: int) -> dict[str, list[int]]:
+    """The rows that the preview has left out. It sends them back, since they might not fail any more."""
+    named = {status: set(form[status].split()) for status in FAILURES if status in form}
+    return {
+        status: [index for index in range(size) if str(index) in texts] for status, texts in named.items()
+    }
+
+
+async def _confirm(row: Bulk, request: HttpRequest, shown_in: int) -> None:
     """Pay the previewed file ``row``, provided that the bank is still in the incarnation ``shown_in``.
 
-    ``seen`` identifies the earlier payments of which the preview has warned. Raises a Problem (409) if the
-    file repeats an earlier request that the preview did not show.
+    The field ``seen`` identifies the earlier payments of which the preview has warned. Raises a Problem (409)
+    if the file repeats an earlier request that the preview did not show.
     """
     verdict = await bulk_judge.verdict_on(row, await bulks.transfers_of(row))
-    if verdict.mark in ("", seen):
+    if verdict.mark in ("", request.POST.get("seen")):
         guard = Guard(verdict.last_start, row.body_hash, Q(id=row.id))
-        await bulks.send_rest(row, actor, FORM_WAIT_S, shown_in, guard)
+        left_out = _left_out_in(request.POST, row.size)
+        await bulks.send_rest(row, actor_of(request), FORM_WAIT_S, shown_in, guard, left_out)
     elif (await bulks.find(row.id)).is_draft:  # otherwise this is a second click, and has found the first
         raise Problem("conflict", OVERTAKEN)
 
 
 async def _sheet_of(row: Bulk, transfers: bulks.Transfers) -> Sheet:
-    return await asyncio.to_thread(decode, await bulks.file_of(row), transfers)
+    sheet = await asyncio.to_thread(decode, await bulks.file_of(row), transfers)
+    if sheet.source and not sheet.columns:
+        raise Http404("An earlier release has made this preview, and paid nothing. Upload the file again.")
+    return sheet
 
 
 async def _preview(row: Bulk) -> dict[str, Any]:
@@ -158,9 +208,10 @@ async def _preview(row: Bulk) -> dict[str, Any]:
     transfers = await bulks.transfers_of(row)
     sheet, totals = await _sheet_of(row, transfers), await bulk_previews.totals(transfers)
     verdict = await bulk_judge.verdict_on(row, transfers)
-    failing = [(why, indexes[0], len(indexes) - 1) for why, indexes in totals["failing"].items() if indexes]
+    left_out = {status: indexes for status, indexes in totals["failing"].items() if indexes}
+    failing = [(FAILURES[status], indexes[0], len(indexes) - 1) for status, indexes in left_out.items()]
     failing.sort(key=lambda each: each[1])
-    named = [sheet.lines.index(sheet.question.line)] if sheet.question else [each[1] for each in failing]
+    named = [sheet.lines.index(each.line) for each in sheet.doubts] or [each[1] for each in failing]
     wanted = {*range(min(row.size, PREVIEW_ROWS - 1)), *named, row.size - 1}
     # A row takes no more room than "1 more" would.
     indexes = sorted(wanted | {index + 1 for index in wanted if index + 2 in wanted})
@@ -172,7 +223,10 @@ async def _preview(row: Bulk) -> dict[str, Any]:
         "bulk": row,
         "shown_in": shown_in,
         "remarks": sheet.remarks,
-        "question": sheet.question,
+        "doubts": sheet.doubts,
+        "choosers": _choosers(sheet),
+        "left_out": {status: " ".join(map(str, indexes)) for status, indexes in left_out.items()},
+        "sent_count": row.size - sum(map(len, left_out.values())),
         "failing": [(why, sheet.lines[index], more) for why, index, more in failing],
         "repeats": verdict.repeats[:REPEATS_SHOWN],
         "further_repeats": len(verdict.repeats[REPEATS_SHOWN:]),

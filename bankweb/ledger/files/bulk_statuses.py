@@ -51,6 +51,9 @@ async def describe(row: Bulk, *, is_running: bool) -> schemas.BulkResult:
     as_of, statuses = await _statuses(row)
     if may_rest_have_run(row):
         statuses = [UNKNOWN if status == NOT_RUN else status for status in statuses]
+    for status, indexes in row.left_out.items():
+        for index in indexes:
+            statuses[index] = status
     counts = Counter(statuses)
     body = summary(row, is_running=is_running, is_complete=not (counts[NOT_RUN] or counts[UNKNOWN]))
     return schemas.BulkResult(**asdict(body), counts=dict(counts), incarnation=as_of, statuses=statuses)

@@ -49,7 +49,8 @@ _REQUIRED_KEY: Final = OpenApiParameter(
     required=True,
     description=(
         "A repeat with the same key and transfers runs only those that have not run. From 24 hours after "
-        "the end, it returns 409. The same key with other transfers returns 422."
+        "the end, or 90 days for a table, it returns 409. The same key with other transfers "
+        "returns 422."
     ),
 )
 WHERE: Final = Param(
@@ -109,7 +110,7 @@ class BulkTransfers(BankView):
           names it.
         * 503: repeat the request with its key.
         """
-        choice, sheet, part = Choice(*read_query(request, WHERE, ALLOW_COPIES, ALL_ROWS).values()), None, None
+        choice, file, part = Choice(*read_query(request, WHERE, ALLOW_COPIES, ALL_ROWS).values()), None, None
         key = await requests.key_of(request, is_bulk=True)
         if not key:
             raise invalid("Idempotency-Key", "is missing; only with it can an interrupted request continue")
@@ -118,7 +119,7 @@ class BulkTransfers(BankView):
                 raise invalid("where", "chooses rows of a table, not of JSON")
             transfers, part = await asyncio.to_thread(from_json, read_bytes(request))
         elif request.content_type in MEDIA_TYPES:
-            transfers, sheet = await asyncio.to_thread(
+            transfers, file = await asyncio.to_thread(
                 bulk_files.read, read_bytes(request), choice, has_preview=False
             )
         else:
@@ -128,8 +129,8 @@ class BulkTransfers(BankView):
         if part:
             row = await bulk_loads.send(actor, key, transfers, part, REST_WAIT_S)
         else:
-            row = await bulks.send(actor, owner, key, transfers, "", REST_WAIT_S, sheet)
-        body = await _with_remarks(row, sheet)
+            row = await bulks.send(actor, owner, key, transfers, "", REST_WAIT_S, file)
+        body = await _with_remarks(row, file.stored if file else None)
         if body.state == COMPLETE:
             return Answer(body)
         location = reverse("api-bulk", args=[row.id])

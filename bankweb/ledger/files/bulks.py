@@ -16,7 +16,7 @@ import secrets
 import zlib
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from itertools import batched
+from itertools import batched, chain
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -41,7 +41,7 @@ from bankweb.ledger.files.bulk_statuses import (
     progress_of,
     saved_codes,
 )
-from bankweb.ledger.gateway import gateway, identity
+from bankweb.ledger.gateway import gateway, identity, incarnation
 from bankweb.ledger.lookup import change_sources, undone
 from bankweb.ledger.models import UNFINISHED, Bulk, BulkChanges, BulkPart, BulkTransfers
 from bankweb.ledger.paying import keys, lost_keys, resolver
@@ -52,10 +52,11 @@ from bankweb.rest.problems import Problem
 from bankweb.runs.jobs import Jobs
 from consensus.client.bulks import Save, bank_of, decode_progress
 from consensus.client.results import FENCED, IN_DOUBT, KEYS_LOST, OUT_OF_REACH, SESSION_EXPIRED, BulkResult
-from consensus.protocol.types import TxId, parse_tx_id
+from consensus.protocol.types import ACCOUNTS_MAX, TxId, parse_tx_id
 
-UPLOAD_DAYS: Final = 90
-"""How long an upload is stored, so that the same file is recognized."""
+FILE_DAYS: Final = 90
+"""How long a paid file is stored, so that its rows are recognized."""
+IS_FILE: Final = ~Q(file_hash="")
 EXPIRED_PER_REQUEST: Final = 4
 """Storing a new bulk request also deletes up to this many expired ones.
 
@@ -83,6 +84,13 @@ class Transfers(NamedTuple):
     amounts: list[int]
 
 
+class File(NamedTuple):
+    """The file of a bulk request: the ``digest`` of all its transfers, chosen or not, and what is stored."""
+
+    digest: str
+    stored: bytes
+
+
 class _Request(NamedTuple):
     """A bulk request to store if its Idempotency-Key is new. ``columns`` and ``file`` are uncompressed."""
 
@@ -108,17 +116,18 @@ class _OtherBankError(Exception):
 
 
 def _request_of(
-    actor: str, owner: str, key: str, transfers: Transfers, name: str, file: bytes | None
+    actor: str, owner: str, key: str, transfers: Transfers, name: str, file: File | None
 ) -> _Request:
     columns = msgspec.msgpack.encode(transfers)
     row = Bulk(
         id=secrets.token_hex(8), owner=owner, key=key, body_hash=keys.digest("bulk", columns), actor=actor,
         name=name, size=len(transfers.senders), created=now(), is_dropped=owner == bulk_statuses.LOADS,
+        file_hash=file.digest if file else "",
     )  # fmt: skip
-    return _Request(row, columns, file)
+    return _Request(row, columns, file.stored if file else None)
 
 
-async def draft(actor: str, owner: str, key: str, transfers: Transfers, name: str, file: bytes) -> Bulk:
+async def draft(actor: str, owner: str, key: str, transfers: Transfers, name: str, file: File) -> Bulk:
     """Store an uploaded file as a bulk request that pays nothing until :func:`send_rest` starts it.
 
     If ``owner`` already has a request under the Idempotency-Key ``key``, this returns that request.
@@ -135,16 +144,17 @@ async def send(
     transfers: Transfers,
     name: str,
     wait_s: float,
-    file: bytes | None = None,
+    file: File | None = None,
     only_in: int = 0,
     bulk_id: str = "",
     guard: Guard | None = None,
+    left_out: dict[str, list[int]] | None = None,
 ) -> Bulk:
     """Start or continue the request with this Idempotency-Key, and return its row after at most ``wait_s``.
 
     ``only_in`` is for a previewed file: if it is not 0, nothing is paid unless the bank is in that
     incarnation. ``bulk_id`` names the stored request that is continued, and keeps it from expiring during
-    this call.
+    this call. ``left_out`` is for the confirmation of a draft: the rows that its preview has left out.
 
     Raises:
         Problem: the key belongs to another request (422), or the request could not be stored (503). Nothing
@@ -152,8 +162,9 @@ async def send(
         RivalError: a ``guard`` was given, and another request has begun to pay the same file.
     """
     request = _request_of(actor, owner, key, transfers, name, file)._replace(guard=guard)
+    request.row.left_out = left_out or {}
     if not request.row.size:  # there is nothing to run
-        request.row.ended, request.row.bank = now(), identity()
+        request.row.ended, request.row.bank, only_in = now(), identity(), only_in or incarnation()
     request.row.id, request.row.incarnation = bulk_id or request.row.id, only_in or None
     own_key = Key(*spent_keys.of_bulk(owner, key), request.row.body_hash)
     row = await keys.run_once(own_key, _begin(request, actor, transfers))
@@ -165,10 +176,17 @@ async def send(
 
 
 async def send_rest(
-    row: Bulk, actor: str, wait_s: float, only_in: int = 0, guard: Guard | None = None
+    row: Bulk,
+    actor: str,
+    wait_s: float,
+    only_in: int = 0,
+    guard: Guard | None = None,
+    left_out: dict[str, list[int]] | None = None,
 ) -> Bulk:
     transfers = await transfers_of(row)
-    return await send(actor, row.owner, row.key, transfers, row.name, wait_s, None, only_in, row.id, guard)
+    return await send(
+        actor, row.owner, row.key, transfers, row.name, wait_s, None, only_in, row.id, guard, left_out
+    )
 
 
 async def _begin(request: _Request, actor: str, transfers: Transfers) -> Bulk:
@@ -230,7 +248,8 @@ async def _run(row: Bulk, transfers: Transfers) -> Bulk:
             await undone.hear_of(row.incarnation)
             if undone.is_other_bank(row.bank):
                 raise _OtherBankError
-            result = await client.transfer_many(*transfers, save=_saver(row), resume=progress_of(row))
+            sent = _without_left_out(row, transfers)
+            result = await client.transfer_many(*sent, save=_saver(row), resume=progress_of(row))
         except _OtherBankError:
             await _end(row, None, "no_answer", "")
         else:
@@ -241,6 +260,17 @@ async def _run(row: Bulk, transfers: Transfers) -> Bulk:
         return row
     _settle_later(row)
     return row
+
+
+def _without_left_out(row: Bulk, transfers: Transfers) -> Transfers:
+    """Give the rows that the preview has left out ids that no account can have, so that they never run.
+
+    That keeps each transfer at its index.
+    """
+    senders, receivers = transfers.senders.copy(), transfers.receivers.copy()
+    for index in chain(*row.left_out.values()):
+        senders[index], receivers[index] = ACCOUNTS_MAX + 1, ACCOUNTS_MAX + 2
+    return Transfers(senders, receivers, transfers.amounts)
 
 
 def _saver(row: Bulk) -> Save:
@@ -439,10 +469,10 @@ def not_found_problem() -> Problem:
     return Problem("not_found", detail)
 
 
-async def newest(which: Q, limit: int | None = None) -> list[Bulk]:
+async def newest(which: Q, limit: int | None = None, skip: int = 0) -> list[Bulk]:
     """The bulk requests that match ``which``, newest first, without drafts. Their progress is not loaded."""
     rows = Bulk.objects.filter(which, is_draft=False).defer("progress", "decisions")
-    return await store.read(list, rows.order_by("-created")[:limit])
+    return await store.read(list, rows.order_by("-created")[skip:][:limit])
 
 
 async def with_progress(rows: Iterable[Bulk]) -> list[Bulk]:
@@ -516,8 +546,9 @@ def _claim(attempts: list[tuple[_Request, str, str]]) -> list[Bulk | RivalError 
     An attempt consists of the request, the token of the task that would run it, and the user's name. Taking
     over writes the token into the row. The result is None for a key that has expired.
     """
-    expired = _expired().exclude(id__in=[request.row.id for request, _, _ in attempts])
-    _spend(expired.order_by("updated")[: EXPIRED_PER_REQUEST * len(attempts)])
+    for expired in _expired():
+        others = expired.exclude(id__in=[request.row.id for request, _, _ in attempts])
+        _spend(others.order_by("updated")[: EXPIRED_PER_REQUEST * len(attempts)])
     rows: list[Bulk | RivalError | None] = []
     for (wanted, columns, file, guard), token, actor in attempts:
         row = Bulk.objects.select_for_update().filter(owner=wanted.owner, key=wanted.key).first()
@@ -538,10 +569,19 @@ def _claim(attempts: list[tuple[_Request, str, str]]) -> list[Bulk | RivalError 
         elif token and has_work:
             if row.is_draft:
                 row.is_draft, row.actor, row.created = False, actor, now()
-                row.incarnation = wanted.incarnation
+                row.incarnation, row.left_out = wanted.incarnation, wanted.left_out
             row.runner, row.updated, row.ended = token, now(), None
             row.save(
-                update_fields=("runner", "updated", "ended", "is_draft", "actor", "created", "incarnation")
+                update_fields=(
+                    "runner",
+                    "updated",
+                    "ended",
+                    "is_draft",
+                    "actor",
+                    "created",
+                    "incarnation",
+                    "left_out",
+                )
             )
         if token and row.runner == token and row.size:
             bulk_starts.add(row)
@@ -554,13 +594,12 @@ def _has_rival(guard: Guard, columns: bytes) -> bool:
     """Whether another request has begun to pay the same transfers since the file was found unpaid.
 
     That is a request for the same file, or for any other file that has one of the transfers in ``columns``.
-    Other REST requests are not compared: they are not checked for repeats themselves, and programs send too
-    many of them.
+    Other bulks in JSON are not compared, since programs send too many of them.
     """
     started = bulk_starts.since(guard)
     if started.filter(Q(body_hash=guard.digest) & ~Q(owner=bulk_statuses.LOADS)).exists():
         return True
-    files = BulkTransfers.objects.filter(bulk__in=started.exclude(name="")).values_list("columns", flat=True)
+    files = BulkTransfers.objects.filter(bulk__in=started.filter(IS_FILE)).values_list("columns", flat=True)
     if not files:
         return False
     own = set(zip(*msgspec.msgpack.decode(columns), strict=True))
@@ -573,18 +612,22 @@ def _spend(expired: QuerySet[Bulk]) -> None:
     The hash of a request's transfers is remembered too, so that the shell's ``load`` does not take the same
     file for unpaid.
     """
-    if rows := list(expired.select_for_update().only("owner", "key", "is_draft", "body_hash")):
+    if rows := list(expired.select_for_update().only("owner", "key", "is_draft", "body_hash", "file_hash")):
         sent = [row for row in rows if not row.is_draft and not row.key.startswith(_FORGOTTEN)]
-        files = [(bulk_statuses.LOADS, row.body_hash) for row in sent if row.owner != bulk_statuses.LOADS]
+        wholes = (row for row in sent if row.owner != bulk_statuses.LOADS)
+        files = [
+            (bulk_statuses.LOADS, each) for row in wholes for each in {row.body_hash, row.file_hash} if each
+        ]
         spent_keys.add(spent_keys.of_bulk(*key) for key in files + [(row.owner, row.key) for row in sent])
         Bulk.objects.filter(pk__in=[row.pk for row in rows]).only("pk").delete()
 
 
-def _expired() -> QuerySet[Bulk]:
-    old = Bulk.objects.filter(updated__lt=now() - datetime.timedelta(hours=settings.KEY_HOURS))
-    uploads_from = now() - datetime.timedelta(UPLOAD_DAYS)
-    is_recent_upload = ~Q(name="") & Q(is_draft=False, updated__gte=uploads_from)
-    return old.exclude(UNFINISHED | is_recent_upload)
+def _expired() -> list[QuerySet[Bulk]]:
+    """The expired requests, in one query for each index, so that none reads through 90 days of files."""
+    ended = Bulk.objects.exclude(UNFINISHED)
+    old = ended.filter(updated__lt=now() - datetime.timedelta(hours=settings.KEY_HOURS))
+    very_old = ended.filter(updated__lt=now() - datetime.timedelta(FILE_DAYS))
+    return [old.filter(file_hash=""), old.filter(is_draft=True), very_old]
 
 
 def _log_action(actor: str, command: str, arguments: dict[str, Any], result: str) -> None:

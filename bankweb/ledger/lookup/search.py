@@ -8,7 +8,7 @@ from django.db.models import Q
 
 from bankweb.ledger.files import bulks
 from bankweb.ledger.lookup import history, outcomes
-from bankweb.ledger.models import ID_TAIL, SESSION_TAIL, Kept, Referenced, Span
+from bankweb.ledger.models import ID_TAIL, SESSION_TAIL, Bulk, Kept, Referenced, Span
 from bankweb.ledger.paying import keys, requests
 from bankweb.ledger.schemas import BATCH_MAX, KeptTransaction
 from bankweb.ledger.search_keys import Tail
@@ -22,6 +22,7 @@ from consensus.protocol.types import parse_tx_id
 
 SPELLINGS_MAX: Final = 50
 """A search by prefix finds at most this many different references, since each takes a further query."""
+FILES_MAX: Final = 20
 _END_OF_ID: Final = re.compile(r"(?:…|\.\.\.)? ?(?P<end>[0-9a-f]{0,31}-[0-9]{1,18})")
 
 
@@ -36,6 +37,7 @@ class Found(NamedTuple):
       are shown.
     * ``spellings`` are the references that begin with the text, in any letter case. It is empty if only the
       text itself does.
+    * ``files`` are the newest bulk requests whose file's name has the text in it.
     """
 
     rows: list[KeptTransaction]
@@ -46,6 +48,7 @@ class Found(NamedTuple):
     account: int | None = None
     spellings: Sequence[str] = ()
     has_more_spellings: bool = False
+    files: Sequence[Bulk] = ()
 
 
 async def find(filters: dict[str, Any], cursor: str, owner: str, *, is_exact: bool = False) -> Found:
@@ -90,6 +93,7 @@ async def find(filters: dict[str, Any], cursor: str, owner: str, *, is_exact: bo
         account,
         similar,
         has_more,
+        [] if is_exact or account else await bulks.newest(Q(name__icontains=text, size__gt=0), FILES_MAX),
     )
 
 

@@ -25,7 +25,6 @@ DISTINCT_MAX: Final = 1_000
 
 Beyond it, a new value is counted only if it is a known status.
 """
-_VERB: Final = "replayed"
 
 
 def where_of(text: str, path: str, table: Table) -> Where:
@@ -56,6 +55,7 @@ class Tally:
             return [row[index] for row in sample if index < len(row)]
 
         self._titles = table.names
+        self.first_row = dict(zip(table.names, sample[0] if sample else (), strict=False))
         further = [index for index in range(len(table.names)) if index not in table.columns.values()]
         self._counts: dict[int, Counter[str]] = {
             index: Counter()
@@ -89,10 +89,10 @@ class Tally:
 
     def remarks(self) -> list[str]:
         remarks = [
-            further_columns.values_remark(self._titles[index], counts, _VERB)
+            further_columns.values_remark(self._titles[index], counts)
             for index, counts in self._counts.items()
         ]
-        remarks.append(further_columns.values_remark("currency", self._currencies, _VERB))
+        remarks.append(further_columns.values_remark("currency", self._currencies))
         if copies := self._lines_of_copies():
             remarks.append(_copies_remark(self._titles[self._references[0]], copies))
         return [*filter(None, remarks)]
@@ -112,7 +112,7 @@ class Tally:
 def _copies_remark(title: str, lines: Sequence[int]) -> str:
     """A warning that ``lines`` duplicate earlier rows exactly, even in the reference column ``title``."""
     are = "is an exact copy of an earlier row" if len(lines) == 1 else "are exact copies of earlier rows"
-    again = f"{'is' if len(lines) == 1 else 'are'} {_VERB} again"
+    again = f"{'is' if len(lines) == 1 else 'are'} replayed again"
     return f"{listed('Line', lines)} {are}, with the same {quote_cell(title)}, and {again}."
 
 

@@ -129,6 +129,7 @@ class Trace(msgspec.Struct, frozen=True):
         remarks: warnings about statuses, currencies and duplicate rows among the transfers.
         like_times: a column that looks like times, if no dates were read and the user has chosen none.
         sampled_accounts: the payers and payees of transfers from all over the file, in ascending order.
+        first_row: the cells of the file's first row, by the names of their columns.
     """
 
     path: str
@@ -162,6 +163,7 @@ class Trace(msgspec.Struct, frozen=True):
     remarks: list[str] = []
     like_times: str = ""
     sampled_accounts: list[int] = []
+    first_row: dict[str, str] = {}
 
 
 def prepare(
@@ -478,6 +480,7 @@ def _finish_trace(
         busiest_payer=next(itertools.islice(plan.names, busiest_payer, None), str(busiest_payer)),
         busiest_payments=busiest_payments,
         remarks=plan.tally.remarks(),
+        first_row=plan.tally.first_row,
         like_times=plan.like_times,
         sampled_accounts=sorted([*sample["payer"].tolist(), *sample["payee"].tolist()]),
         may_be_dates=plan.may_be_dates,

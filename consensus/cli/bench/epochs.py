@@ -51,6 +51,7 @@ async def measure(
         )
     elif existing_bank:
         topology, secret = existing_bank
+        await bench_replay.refuse_own_history(trace, topology, secret)
         bench_replay.warn_of_balances(trace, topology)
         sizes = sizes_of(topology)
         result = await run.run_on_bank(

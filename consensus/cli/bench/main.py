@@ -277,6 +277,7 @@ async def _measure_locally(
     bench_with_trace = bench_replay.with_trace(bench, trace)
     if existing_bank is not None:
         topology, secret = existing_bank
+        await bench_replay.refuse_own_history(trace, topology, secret)
         bench_replay.check_bank(trace, topology)
         if not options["progress"]:  # the site, which reads the progress, has said it itself
             await _warn_of_forecast(topology, secret, bench_with_trace)

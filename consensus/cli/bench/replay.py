@@ -6,6 +6,7 @@ import shlex
 import tempfile
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from datetime import datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -23,11 +24,14 @@ from consensus.benchmark.replay.text import open_trace
 from consensus.benchmark.replay.times import TIME_OF_DAY
 from consensus.cli.common.command import UsageError
 from consensus.client.admin_client import AdminClient
+from consensus.client.bank import BankClient
+from consensus.client.errors import UnknownAccountError
 from consensus.files import read_start
 from consensus.files.kinds import PACKED
 from consensus.files.rows import quote_cell
 from consensus.protocol.shard_map import ShardMap
 from consensus.protocol.topology import Topology
+from consensus.protocol.types import parse_tx_id
 from consensus.supervisor.temporary_bank import to_stderr
 from consensus.wording import printable
 
@@ -160,6 +164,27 @@ def check_bank(trace: Trace | None, topology: Topology) -> None:
     warn_of_balances(trace, topology)
 
 
+async def refuse_own_history(trace: Trace | None, topology: Topology, secret: str) -> None:
+    """Refuse an exported history, unless a statement shows that this bank has not paid its first row."""
+    row = trace.first_row if trace else {}
+    try:
+        tx_id, sender = str(parse_tx_id(row["id"])), int(row["sender"])
+        paid_at = datetime.fromisoformat(row["time"])
+    except KeyError, ValueError:
+        return  # it is no export
+    async with BankClient(topology, secret, name="bench") as client:
+        try:
+            page = await client.statement(sender, since=paid_at, until=paid_at + timedelta(milliseconds=1))
+        except UnknownAccountError:
+            return
+    is_own = any(line.id == tx_id for line in page.results)
+    if is_own or page.next or not page.complete:
+        raise UsageError(
+            f"--replay: this {'is' if is_own else 'may be'} the bank's own history, whose transfers would be "
+            "paid again; replay it on a private bank, without --bank and --site"
+        )
+
+
 def warn_of_balances(trace: Trace, topology: Topology) -> None:
     if trace.balance > topology.initial_balance:
         to_stderr(
@@ -175,7 +200,7 @@ def with_trace(bench: BenchOptions, trace: Trace | None) -> BenchOptions:
 
 
 def outcome(trace: Trace, result: dict[str, Any], speed: float) -> dict[str, Any]:
-    left_out = ("path", "first_named", "renumbering", "sampled_accounts")
+    left_out = ("path", "first_named", "renumbering", "sampled_accounts", "first_row")
     return {
         **{name: value for name, value in msgspec.to_builtins(trace).items() if name not in left_out},
         "committed": result["committed"],

@@ -99,6 +99,8 @@ class Shell:
 
     def __init__(self, backend: Backend, console: Console) -> None:
         self.done = False
+        self.ask: loading.Ask | None = None
+        """Asks the user, if the shell runs at a terminal."""
         self.last_report: SetReport | None = None
         self._backend = backend
         self._console = console
@@ -349,9 +351,8 @@ class Shell:
         options = payments.parse_options(arguments)
         path = Path(options.file).expanduser()
         try:
-            content = payments.read(
-                path, Choice(tuple(options.where), options.allow_copies, options.all_rows)
-            )
+            choice = Choice(tuple(options.where), options.allow_copies, options.all_rows)
+            content = await loading.read(path, choice, self.ask)
         except OSError as error:
             raise ShellError(f"{path}: {error.strerror}") from error
         except ValueError as error:  # the file is malformed

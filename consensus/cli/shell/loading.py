@@ -1,15 +1,44 @@
 """``load`` for a list of transfers: pays those rows of it that the bank has not paid yet."""
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from pathlib import Path
 
 from consensus.cli.shell import payments
 from consensus.cli.shell.backend import RESTORED, Backend, BackendError, FileRecord, OvertakenError
 from consensus.cli.shell.payments import PART_ROWS_MAX, Payments, lines_text
 from consensus.client.loaded_files import NOT_RUN, Overlap
 from consensus.client.results import COMMITTED, RESET, UNKNOWN, BulkResult
+from consensus.course.testset.parser import TestSet
+from consensus.files.payable import Choice, Decision
 from consensus.files.rows import joined, quote_cell
 
 type Tell = Callable[[str], None]
+type Ask = Callable[[str], Awaitable[str]]
+
+
+async def read(path: Path, choice: Choice, ask: Ask | None) -> Payments | list[TestSet]:
+    """Like :func:`payments.read`, but with ``ask``, the user settles the doubts, one column after another."""
+    while True:
+        try:
+            return payments.read(path, choice)
+        except payments.DoubtError as error:
+            if ask is None:
+                raise
+            choice = await _answer(error.decision, choice, ask)
+
+
+async def _answer(decision: Decision, choice: Choice, ask: Ask) -> Choice:
+    column = decision.doubts[0]
+    offers = {str(number): offer for number, offer in enumerate(column.offers, 1)}
+    lines = [f"Line {column.line}: {column.cause}."]
+    lines += [
+        f"{key:>3}  {each.label}: {each.size:,} row{'s' * (each.size > 1)}" for key, each in offers.items()
+    ]
+    answer = await ask("\n".join([*lines, "Pay which? Type their numbers, all, or nothing: "]))
+    keys = set(offers if answer.strip().lower() == "all" else answer.replace(",", " ").split())
+    if not keys or not keys <= offers.keys():
+        raise ValueError("no rows were chosen, so nothing was paid")
+    return choice._replace(filters=(*choice.filters, column.filter([int(key) - 1 for key in keys])))
 
 
 async def load(

@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
-from pathlib import Path
 from typing import Any, Final
 
 from consensus.cli.shell.backend import (
@@ -16,7 +15,7 @@ from consensus.cli.shell.backend import (
     Summary,
     Transfer,
 )
-from consensus.cli.shell.folder_record import FolderRecord, locked
+from consensus.cli.shell.memory_record import MemoryRecord, Sent
 from consensus.client.admin_client import AdminClient, leaders_in
 from consensus.client.bank import BankClient
 from consensus.client.errors import ClientError, OperatorError
@@ -49,9 +48,8 @@ class LocalBackend:
         fleet: AdminClient,
         secret: str,
         deadline_s: float,
-        folder: Path | None = None,
     ) -> None:
-        self._folder = folder
+        self._loaded: list[Sent] = []
         self._deadline_s = deadline_s
         self._seen_versions = SeenVersions()
         self._topology = topology
@@ -85,16 +83,14 @@ class LocalBackend:
             raise BackendError(f"there is no account {account}; they are 1..{last}")
 
     @asynccontextmanager
-    async def file_record(self, name: str) -> AsyncIterator[FolderRecord]:
-        if self._folder is None:
-            raise BackendError("this shell has no data folder in which to record what it pays")
-        with _backend_errors(), locked(self._folder) as database:
+    async def file_record(self, name: str) -> AsyncIterator[MemoryRecord]:
+        with _backend_errors():
             # A client that has not heard of a reset yet would count what that has undone.
             statuses = await self._admin.statuses()
             newest = max((status["incarnation"] for status in statuses.values()), default=0)
             if not newest or not await self._client.wait_for_incarnation(newest):
                 raise BackendError("the bank does not answer; nothing was paid")
-            yield FolderRecord(database, self._client, self._seen_versions, name)
+            yield MemoryRecord(self._loaded, self._client, self._seen_versions, name)
 
     async def balance(
         self, account: AccountId, level: Level = Level.LINEARIZABLE, bound_ms: int = 0
@@ -288,13 +284,13 @@ def _backend_errors() -> Iterator[None]:
 
 @asynccontextmanager
 async def local_backend(
-    topology: Topology, secret: str, deadline_s: float = DEADLINE_S, folder: Path | None = None
+    topology: Topology, secret: str, deadline_s: float = DEADLINE_S
 ) -> AsyncIterator[LocalBackend]:
     async with (
         AdminClient(topology, secret) as admin,
         BankClient(topology, secret, name="bankshell") as client,
     ):
-        yield LocalBackend(topology, client, admin, secret, deadline_s, folder)
+        yield LocalBackend(topology, client, admin, secret, deadline_s)
 
 
 def _refuse_id(tx_id: str | None) -> None:

@@ -16,7 +16,7 @@ from consensus.course.testset import plain_list
 from consensus.course.testset.commands import Command
 from consensus.course.testset.errors import FaultError
 from consensus.course.testset.parser import COMMANDS_MAX, TestSet, has_sets, parse, read_data
-from consensus.files.payable import Choice, decide
+from consensus.files.payable import Choice, Decision, decide
 from consensus.files.transfer_table import TableError
 from consensus.protocol.types import AccountId
 from consensus.supervisor.temporary_bank import to_stderr
@@ -67,6 +67,14 @@ class Payments(NamedTuple):
         return self._replace(senders=senders, receivers=receivers, amounts=amounts, lines=lines, rows=rows)
 
 
+class DoubtError(ValueError):
+    """A file is not paid until the user has answered the doubts of ``decision``."""
+
+    def __init__(self, decision: Decision) -> None:
+        super().__init__(decision.refusal("--where {}", "--allow-copies", "--all-rows"))
+        self.decision = decision
+
+
 class _Parser(argparse.ArgumentParser):
     def error(self, message: str) -> NoReturn:
         raise ValueError(f"{message}; {' '.join(self.format_usage().split())}")
@@ -97,8 +105,8 @@ def read(path: Path, choice: Choice = ALL_ROWS) -> Payments | list[TestSet]:
         table = None  # unless the file is in another form, parsing it meets this error again
     if table and not has_sets(data):
         decision = decide(table, choice)
-        if decision.question:
-            raise decision.question.refusal("--where {}", "--allow-copies", "--all-rows")
+        if decision.doubts:
+            raise DoubtError(decision)
         return _checked(list(plain_list.commands_of(table)), decision.rows, decision.remarks)
     if choice.where:
         raise ValueError("--where chooses rows of a table of transfers, which this is not")

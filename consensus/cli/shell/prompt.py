@@ -46,6 +46,13 @@ def toolbar(text: str) -> str:
     return "Tab completes, help lists the commands, Ctrl-D ends the shell"
 
 
+async def _ask(question: str) -> str:
+    try:
+        return await PromptSession[str]().prompt_async(question)
+    except KeyboardInterrupt, EOFError:
+        return ""
+
+
 async def interactive(shell: Shell, history: Path | None) -> int:
     line_history: History = InMemoryHistory() if history is None else FileHistory(str(history))
     session: PromptSession[str] = PromptSession(
@@ -54,6 +61,7 @@ async def interactive(shell: Shell, history: Path | None) -> int:
         complete_while_typing=False,
         bottom_toolbar=lambda: toolbar(session.default_buffer.text),
     )
+    shell.ask = _ask
     while not shell.done:
         try:
             line = await session.prompt_async("bank> ")
