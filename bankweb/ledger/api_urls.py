@@ -5,7 +5,7 @@ from django.urls import path
 from bankweb.identity.roles import changed_by_admins, changed_by_tellers, open_to_operators, open_to_viewers
 from bankweb.ledger import accounts, reset, transactions
 from bankweb.ledger.files import bulk_views
-from bankweb.ledger.lookup import by_key, statements
+from bankweb.ledger.lookup import by_key, commits, statements
 from bankweb.ledger.paying import lost_key_views
 
 urlpatterns = [
@@ -17,6 +17,7 @@ urlpatterns = [
         name="api-transaction-batch",
     ),
     path("transactions/by-key/", open_to_viewers(by_key.ByKey.as_view()), name="api-transaction-by-key"),
+    path("transactions/committed/", open_to_viewers(commits.Commits.as_view()), name="api-commits"),
     path("transactions/bulk/", changed_by_tellers(bulk_views.BulkTransfers.as_view()), name="api-bulks"),
     path(
         "transactions/bulk/<slug:bulk_id>/",

@@ -429,6 +429,49 @@ class AccountReplicas(Body):
     replicas: list[AccountReplica]
 
 
+type _Cause = Literal["upgrade", "restore", "retention", "unreachable", "lost"]
+type _KnownReference = Annotated[str | None, about("Null if it had none, or if the site no longer has it.")]
+type _KnownBulk = Annotated[
+    str | None, about("The id of the bulk request that sent it, while the site has that.")
+]
+type _ReferencesMissing = Annotated[
+    bool, about("True: the site's database failed or lacks payments, so a null `reference` proves nothing.")
+]
+
+
+class Commit(Body):
+    """A committed transaction, or one transfer of a bulk. The transfers of a bulk share their `id`."""
+
+    id: str
+    position: Annotated[str, about("Belongs to this item alone, and is the same whenever it is read.")]
+    time: Time
+    legs: Annotated[list[Leg], about("Pairs [account, delta].")]
+    reference: _KnownReference
+    bulk: _KnownBulk
+
+
+class CommitGap(Body):
+    """A stretch in which payments that `cluster` decided may be missing."""
+
+    cluster: int
+    cause: Annotated[_Cause, about("After `unreachable`, a later page has them. Otherwise none has.")]
+    detail: str
+    after: Annotated[Time | None, about("The time of the cluster's payment before the gap, if known.")]
+    before: Annotated[Time | None, about("The time of its payment after the gap, if known.")]
+
+
+class CommitPage(Body):
+    results: list[Commit]
+    cursor: Annotated[str, about("Where the next page begins. It comes with an empty page too.")]
+    gaps: list[CommitGap]
+    began_anew: Annotated[
+        bool,
+        about("The bank was reset or restored since the last page, which may have undone earlier items."),
+    ]
+    incarnation: int
+    references_missing: _ReferencesMissing
+
+
 class StatementLine(Body):
     """A committed transfer. The lines of one bulk share their `id`, `version` and `balance`."""
 
@@ -441,8 +484,8 @@ class StatementLine(Body):
     legs: Annotated[
         int | None, about("Of its transaction; 2 for a transfer. Null from nodes of release 0.7.")
     ]
-    reference: Annotated[str | None, about("Null if it had none, or if the site no longer has it.")]
-    bulk: Annotated[str | None, about("The id of the bulk request that sent it, while the site has that.")]
+    reference: _KnownReference
+    bulk: _KnownBulk
 
 
 class StatementGap(Body):
@@ -452,7 +495,7 @@ class StatementGap(Body):
     `first_version` is 1 and `last_version` is 0.
     """
 
-    cause: Literal["upgrade", "restore", "retention", "unreachable", "lost"]
+    cause: _Cause
     amount: int
     first_version: int
     last_version: int
@@ -473,10 +516,7 @@ class Statement(Page[StatementLine]):
     opening_time: Annotated[Time | None, about("In that case, the time of `opening_balance`, if known.")]
     closing_known: Annotated[bool, about("False if the balance at the period's end is unknown.")]
     closing_time: Annotated[Time | None, about("In that case, the time of `closing_balance`, if known.")]
-    references_missing: Annotated[
-        bool,
-        about("True: the site's database failed or lacks payments, so a null `reference` proves nothing."),
-    ]
+    references_missing: _ReferencesMissing
 
 
 # The number of accounts in a range, and their lowest, highest and total balance.

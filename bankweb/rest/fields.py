@@ -27,7 +27,7 @@ class Param(NamedTuple):
             comma-separated integers, and a ``list`` is a comma-separated subset of ``choices``. Only
             ``texts`` may occur several times.
         least: the minimum of an integer, inclusive.
-        most: the maximum of an integer, inclusive, or a lower limit for the length of text.
+        most: the maximum of an integer, inclusive, or another limit for the length of text.
         choices: the allowed values of a ``str`` or of the items of a ``list``.
     """
 
@@ -42,7 +42,7 @@ class Param(NamedTuple):
 
     @property
     def _length_max(self) -> int:
-        return min(self.most, TEXT_MAX)
+        return TEXT_MAX if self.most == INT64_MAX else self.most
 
     def documented(self) -> OpenApiParameter:
         if self.kind == "list":

@@ -25,8 +25,9 @@ from consensus.cli.common import command, target_bank
 from consensus.client.admin_client import AdminClient, Status
 from consensus.client.bank import BankClient
 from consensus.client.history import check_files
-from consensus.client.history_export import RESET_OR_RESTORED, Export
+from consensus.client.history_export import Export
 from consensus.client.history_position import Position
+from consensus.client.history_reading import RESET_OR_RESTORED
 from consensus.supervisor.folder import replaced_durably
 from consensus.supervisor.position_file import Piece, PositionError, PositionFile
 

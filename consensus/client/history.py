@@ -67,6 +67,17 @@ class Client(Protocol):
     def operator(self, node: NodeId) -> Operator: ...
 
 
+class Respondent(Protocol):
+    """The part of :class:`Operator` that reading the history needs."""
+
+    async def answers(self, timeout_s: float) -> bool: ...
+    async def call(self, name: str, *, timeout_s: float, **args: Any) -> Any: ...
+    async def close(self) -> None: ...
+
+
+type Dial = Callable[[NodeId], Respondent]
+
+
 class Missing(NamedTuple):
     span: Span
     cause: Cause
@@ -98,7 +109,7 @@ class Replicas:
         self,
         source: Source,
         nodes: Iterable[NodeId],
-        dial: Callable[[NodeId], Operator],
+        dial: Dial,
         donors: Iterable[NodeId] = (),
     ) -> None:
         self.source = source
@@ -108,7 +119,7 @@ class Replicas:
         self.busy: set[NodeId] = set()
         self._dial = dial
         self._donors = list(donors)
-        self._operators: dict[NodeId, Operator] = {}
+        self._operators: dict[NodeId, Respondent] = {}
 
     async def __aenter__(self) -> Self:
         return self
@@ -178,6 +189,14 @@ class Replicas:
     @property
     def applied(self) -> Slot:
         return max((holdings.applied for holdings in self.holdings.values()), default=0)
+
+    @property
+    def run(self) -> int:
+        """The ``Holdings.run`` of a node that has applied all these slots; 0 if no node answers."""
+        return max(((each.applied, each.run) for each in self.holdings.values()), default=(0, 0))[1]
+
+    def is_running(self, run: int) -> bool:
+        return bool(run) and any(holdings.run == run for holdings in self.holdings.values())
 
     def last_held(self, up_to: Slot) -> Slot:
         spans = (span for holdings in self.holdings.values() for span in holdings.spans)
@@ -354,7 +373,7 @@ def donors_of(topology: Topology, retired: ClusterId) -> list[NodeId]:
     return donors
 
 
-def replicas_in(topology: Topology, source: Source, dial: Callable[[NodeId], Operator]) -> Replicas:
+def replicas_in(topology: Topology, source: Source, dial: Dial) -> Replicas:
     heir = topology.cluster_by_id[topology.heir_of(source.cluster)]
     return Replicas(source, heir.members, dial, donors_of(topology, source.cluster))
 
@@ -377,7 +396,7 @@ async def copies_filled(ask: Ask, topology: Topology, heir: ClusterId) -> str:
 
 
 @asynccontextmanager
-async def replicas_of(client: Client) -> AsyncIterator[Sequence[Replicas]]:
+async def replicas_of(client: Client, dial: Dial | None = None) -> AsyncIterator[Sequence[Replicas]]:
     """Open a :class:`Replicas` for each cluster of the bank, including the retired ones.
 
     In each, followers come first, to spare the leader, and nodes that seem down come last.
@@ -387,7 +406,7 @@ async def replicas_of(client: Client) -> AsyncIterator[Sequence[Replicas]]:
         clusters = []
         for cluster in client.topology.listed:
             source = Source(client.identity.name or None, client.incarnation, cluster.id)
-            replicas = replicas_in(client.topology, source, client.operator)
+            replicas = replicas_in(client.topology, source, dial or client.operator)
             replicas.nodes.sort(key=lambda node: ranks.get(node, 0))
             clusters.append(await stack.enter_async_context(replicas))
         yield clusters

@@ -5,6 +5,7 @@ one was restored. So a position keeps a bookmark for every incarnation of which 
 After a restore, the export goes on from the furthest bookmark within the shared slots.
 """
 
+import math
 from datetime import datetime
 
 import msgspec
@@ -16,22 +17,29 @@ from consensus.protocol.types import ClusterId, Slot
 
 
 class Bookmark(msgspec.Struct, frozen=True):
-    """How far a cluster's history was exported: up to ``slot``, ending with the transfer ``last``.
+    """How far a cluster's history was read: up to ``slot``, and ``last`` is the last transfer up to there.
 
     A slot number alone is not reliable, because the numbers are used again if an old copy of the data folder
-    is put back. So the next export looks for ``last``, and goes on after it. It uses ``slot`` only to skip
-    the gaps in the history that an earlier export has reported.
+    is put back. That needs a restart. So while a node is still in its ``run``, the next reader goes on after
+    ``slot``. Otherwise it looks for ``last``, and goes on after it. It then uses ``slot`` only to skip the
+    gaps in the history that were reported before.
 
-    If a restore has undone that transfer, ``last`` is None, and the export goes on after the slot
-    ``inherited``.
+    If a restore has undone that transfer, ``last`` is None, and reading goes on after the slot ``inherited``.
+    If a page has ended within ``slot``, ``skip`` counts the commits of that slot that were read.
     """
 
     slot: Slot = 0
     last: Transfer | None = None
     inherited: Slot = 0
+    skip: int = 0
+    run: int = 0
 
     @property
-    def first_to_read(self) -> Slot:
+    def first_unread(self) -> Slot:
+        return self.slot if self.skip else self.slot + 1
+
+    @property
+    def first_to_check(self) -> Slot:
         return self.last.slot if self.last else self.inherited + 1
 
     @property
@@ -39,15 +47,21 @@ class Bookmark(msgspec.Struct, frozen=True):
         return time_of(self.last.time_ms) if self.last else None
 
     @property
-    def reach(self) -> tuple[Slot, Slot]:
+    def reach(self) -> tuple[Slot, float, Slot]:
         """A key for comparing bookmarks: it is higher for the bookmark that has read further."""
-        return self.last.slot if self.last else self.inherited, self.slot
+        return self.last.slot if self.last else self.inherited, self.skip or math.inf, self.slot
+
+    def advanced(self, slot: Slot, last: Transfer | None, run: int, skip: int = 0) -> Bookmark:
+        """This bookmark after reading on to ``slot``. ``last`` is the last transfer found, if any."""
+        if slot < self.slot and last is None:
+            return self
+        return Bookmark(slot, last or self.last, self.inherited, skip, run)
 
     def up_to(self, limit: Slot) -> Bookmark:
         """This bookmark as it applies to another log, which shares only the slots up to ``limit``."""
         if self.reach[0] > limit:
             return Bookmark(limit, None, limit)
-        return Bookmark(min(self.slot, limit), self.last, self.inherited)
+        return Bookmark(min(self.slot, limit), self.last, self.inherited, self.skip)
 
 
 class Earlier(msgspec.Struct, frozen=True):

@@ -2,7 +2,8 @@
 
 import heapq
 from collections.abc import Iterator
-from operator import attrgetter
+from itertools import islice
+from operator import attrgetter, itemgetter
 from typing import Final, NamedTuple
 
 import msgspec
@@ -16,6 +17,7 @@ from consensus.protocol.types import AccountId, SessionId, Slot
 
 NO_PARTNER: Final = 0
 _CHECKSUM_BYTES: Final = 4
+_delta: Final = itemgetter(1)
 
 
 class Damaged(ValueError):
@@ -53,6 +55,16 @@ class Transfer(msgspec.Struct, frozen=True, gc=False):
     receiver: AccountId
     amount: int
     id: str
+
+
+class Commit(msgspec.Struct, frozen=True, gc=False):
+    """A transaction that has moved money, or the committed transfer number ``row`` of a bulk."""
+
+    slot: Slot
+    time_ms: int
+    id: str
+    row: int
+    legs: list[tuple[AccountId, int]]
 
 
 def _view(packed: bytes) -> NDArray[np.signedinteger]:
@@ -125,21 +137,30 @@ class Singles(msgspec.Struct, array_like=True, frozen=True, gc=False):
             balance, time_ms = self.balances[leg], self.times_ms[row]
             yield Change(version, balance, time_ms, session, number, [line], len(all_legs))
 
-    def transfers(self) -> Iterator[Transfer]:
-        """The transactions as transfers. One of more than two legs is split by pairing its legs in order."""
+    def commits(self) -> Iterator[Commit]:
         sessions = [session.hex() for session in self.sessions]
         columns = (self.slots, self.times_ms, self.session_indexes, self.numbers, self.sizes)
         legs = zip(self.accounts.values.tolist(), self.deltas.values.tolist(), strict=True)
         for slot, time_ms, index, number, size in zip(*(c.values.tolist() for c in columns), strict=True):
-            own_legs = [next(legs) for _ in range(size)]
-            credited, receiver, due = (leg for leg in own_legs if leg[1] > 0), 0, 0
-            for sender, delta in own_legs:
+            own_legs = list(islice(legs, size))
+            if min(map(_delta, own_legs)) < 0:
+                yield Commit(slot, time_ms, f"{sessions[index]}-{number}", 0, own_legs)
+
+    def transfers(self) -> Iterator[Transfer]:
+        """The transactions as transfers. One of more than two legs is split by pairing its legs in order."""
+        for commit in self.commits():
+            credited, receiver, due = (leg for leg in commit.legs if leg[1] > 0), 0, 0
+            for sender, delta in commit.legs:
                 debit = -delta
                 while debit > 0:
                     receiver, due = (receiver, due) if due else next(credited)
                     amount = min(debit, due)
-                    yield Transfer(slot, time_ms, sender, receiver, amount, f"{sessions[index]}-{number}")
+                    yield Transfer(commit.slot, commit.time_ms, sender, receiver, amount, commit.id)
                     debit, due = debit - amount, due - amount
+
+    def last_transfer(self) -> Transfer | None:
+        slot = int(self.slots.values.repeat(self.sizes.values)[self.deltas.values < 0].max(initial=0))
+        return list(self.within(Span(slot, slot)).transfers())[-1] if slot else None
 
 
 class BulkCommit(msgspec.Struct, array_like=True, frozen=True, gc=False):
@@ -170,11 +191,16 @@ class BulkCommit(msgspec.Struct, array_like=True, frozen=True, gc=False):
                 balance = _view(self.balances).item(index)
                 yield Change(version, balance, self.time_ms, self.session, self.number, lines[::-1], legs=2)
 
-    def transfers(self) -> Iterator[Transfer]:
+    def commits(self) -> Iterator[Commit]:
+        for row, each in enumerate(self.transfers()):
+            legs = [(each.sender, -each.amount), (each.receiver, each.amount)]
+            yield Commit(self.slot, self.time_ms, each.id, row, legs)
+
+    def transfers(self, first: int = 0) -> Iterator[Transfer]:
         parties = _view(self.accounts)[np.frombuffer(self.pairs, "<u2")]
         columns = (parties[::2], parties[1::2], _view(self.amounts))
         id = f"{self.session.hex()}-{self.number}"
-        for sender, receiver, amount in zip(*(column.tolist() for column in columns), strict=True):
+        for sender, receiver, amount in zip(*(column[first:].tolist() for column in columns), strict=True):
             yield Transfer(self.slot, self.time_ms, sender, receiver, amount, id)
 
 
@@ -204,6 +230,16 @@ class Block(msgspec.Struct, array_like=True, frozen=True, gc=False):
         """The block's transfers in the order of their slots. Within a slot, those of bulks come last."""
         of_bulks = (transfer for bulk in self.bulks for transfer in bulk.transfers())
         return heapq.merge(self.singles.transfers(), of_bulks, key=attrgetter("slot"))
+
+    def commits(self) -> Iterator[Commit]:
+        """The block's commits, in the same order as its :meth:`transfers`."""
+        of_bulks = (commit for bulk in self.bulks for commit in bulk.commits())
+        return heapq.merge(self.singles.commits(), of_bulks, key=attrgetter("slot"))
+
+    def last_transfer(self) -> Transfer | None:
+        of_bulks = (transfer for bulk in reversed(self.bulks) for transfer in bulk.transfers(first=-1))
+        candidates = filter(None, (next(of_bulks, None), self.singles.last_transfer()))
+        return max(candidates, key=attrgetter("slot"), default=None)
 
     def outer_times_ms(self) -> tuple[int, int] | None:
         """The times of the block's earliest and latest commit; None if it has no commits."""

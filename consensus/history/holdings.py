@@ -46,6 +46,8 @@ class Holdings(msgspec.Struct, frozen=True):
     If the node ``leads``, it has applied every slot that a client has seen. ``aside`` lists missing slots for
     which the node has history files that it does not trust, because they may be left over from before an old
     copy was put over its folder. It uses these files only if all its peers lack the slots too.
+
+    ``run`` changes when the node restarts. While it stays the same, no old copy has replaced the node's log.
     """
 
     spans: list[Span]
@@ -54,6 +56,7 @@ class Holdings(msgspec.Struct, frozen=True):
     leads: bool
     times: Times = Times()
     aside: list[Span] = []
+    run: int = 0
 
     def has(self, slot: Slot) -> bool:
         return any(span.has(slot) for span in self.spans)

@@ -76,6 +76,7 @@ class StoredHistory(ABC):
 
     def __init__(self, files: HistoryFiles) -> None:
         self.files = files
+        self.run = time.time_ns()
         self.may_have_gaps = asyncio.Event()
         self._new_excuses: Excuses = {}
         self._new_times = Times()
@@ -298,10 +299,12 @@ class History(StoredHistory):
         return merged(self.files.marks.times, self._new_times, noted).near(edges(self._spans(), self.excuses))
 
     def holdings(self) -> Holdings:
-        replica = self._replica
-        return Holdings(
-            self._spans(), self.excuses, replica.applied, replica.leads, self.times(), self.gaps_aside()
-        )
+        leads, aside = self._replica.leads, self.gaps_aside()
+        return Holdings(self._spans(), self.excuses, self.applied, leads, self.times(), aside, self.run)
+
+    @property
+    def last_commit(self) -> Slot:
+        return self._notes.last_commit
 
     def gaps_aside(self) -> list[Span]:
         """The missing slots that this node could recover from the history files that it has set aside.
@@ -318,5 +321,10 @@ class History(StoredHistory):
 
     def _unwritten_block(self, slot: Slot) -> Sealed | None:
         if any(span.has(slot) for span in self._notes.spans):
+            # If each query ended the open block, a program that follows the bank would cut the history into
+            # tiny blocks. But one that is sent in several chunks must not grow between them.
+            block = Sealed.of(next(block for block in self._notes.blocks() if block.span.has(slot)))
+            if len(block.data) <= CHUNK_BYTES:
+                return block
             self._seal()
         return next((block for block in self._memory if block.span.has(slot)), None)

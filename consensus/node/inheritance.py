@@ -51,7 +51,9 @@ class Copy(StoredHistory):
         return is_filled(self.files.marks.excuses, self._last_slot)
 
     def holdings(self) -> Holdings:
-        return Holdings(self._spans(), self.excuses, self._last_slot, self.is_filled, self.times())
+        return Holdings(
+            self._spans(), self.excuses, self._last_slot, self.is_filled, self.times(), [], self.run
+        )
 
     def learn_from(self, peer: Holdings) -> None:
         """Copy the peer's record of why slots are missing, except for the cause ``lost``.

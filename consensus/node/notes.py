@@ -60,6 +60,8 @@ class Notes:
 
         They are kept so that, if a block is lost later, the gap in the history can be dated.
         """
+        self.last_commit: Slot = 0
+        """The last slot that has a commit, or that this node has skipped."""
         self._excluded: list[Span] = []
         """The slots that the blocks leave out, because they commit a bulk whose transfers are unknown."""
         self._on_full, self._on_unknown_bulk = on_full, on_unknown_bulk
@@ -75,7 +77,9 @@ class Notes:
         self._room_bytes = BLOCK_ROWS * _ROW.size
 
     def on_slot(self, slot: Slot, stamp_us: int) -> None:
-        if slot != self._slot + 1 or len(self._rows) >= self._room_bytes:
+        if has_skipped := slot != self._slot + 1:
+            self.last_commit = slot - 1
+        if has_skipped or len(self._rows) >= self._room_bytes:
             self._on_full()
             self._first = slot
         self._slot, self._time_ms = slot, stamp_us // 1_000
@@ -83,7 +87,7 @@ class Notes:
             self.stamps.append((slot - 1, self._time_ms))
 
     def on_single(self, session: SessionId, number: int, legs: tuple[int, ...], values: Flat) -> None:
-        index = self._session_indexes[session]
+        index, self.last_commit = self._session_indexes[session], self._slot
         if len(legs) == 4:
             (a, b, c, d), (e, f, g, h) = legs, values
             self._rows += _pack_row(index, number, self._slot, self._time_ms, 2, a, b, c, d, e, f, g, h)
@@ -96,6 +100,7 @@ class Notes:
     def on_bulk(self, tx: TxId, bulk: PackedBulk, statuses: bytes, values: Flat) -> None:
         if not values:
             return
+        self.last_commit = self._slot
         columns = (bulk.packed_accounts, bulk.pairs, bulk.packed_amounts)
         if statuses != bytes(len(statuses)):
             columns = _committed_columns(bulk, statuses)

@@ -604,6 +604,7 @@ class Node:
             "shut_out": bool(trouble),
             **describe_journal(self.engine),
             "history": self.inheritance.add_to_status(history),
+            "last_commit": self.engine.history.last_commit,
             "counters": self.counters(reset=False),
             "uptime_s": round(time.monotonic() - self._started_s, 3),
             "exposed": self._exposed,

@@ -21,8 +21,9 @@ from typing import BinaryIO, Final, Literal, Self
 
 import msgspec
 
-from consensus.client.history_export import Export, Gap
+from consensus.client.history_export import Export
 from consensus.client.history_position import Position
+from consensus.client.history_reading import Gap
 from consensus.storage.files import Files
 from consensus.supervisor.folder import write_durably
 

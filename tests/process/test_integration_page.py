@@ -133,7 +133,7 @@ def test_the_wallet_keeps_its_books_under_kills_and_moves(tmp_path, monkeypatch,
     exec(CODE, page)
     with (
         runbank(tmp_path / "bank", "--accounts", str(RESERVES), "--balance", "1000000000") as bank,
-        ThreadPoolExecutor(TELLERS) as tellers,
+        ThreadPoolExecutor(TELLERS + 1) as tellers,
     ):
         saboteur = Saboteur(bank)
         saboteur.heal()
@@ -152,6 +152,13 @@ def test_the_wallet_keeps_its_books_under_kills_and_moves(tmp_path, monkeypatch,
                 lambda: len(opened) >= wanted or any(each.done() for each in serving), "customers are served"
             )
 
+        def work(cursor=""):
+            while not stop.is_set():
+                cursor = page["follow"](saboteur.call, cursor, followed.append)
+            return cursor
+
+        followed = []
+        worker = tellers.submit(work)
         serving = [tellers.submit(serve, teller) for teller in range(TELLERS)]
         faults = (saboteur.kill_leaders, saboteur.move_accounts, saboteur.kill_site, saboteur.kill_cluster)
         try:
@@ -169,6 +176,12 @@ def test_the_wallet_keeps_its_books_under_kills_and_moves(tmp_path, monkeypatch,
         assert sorted(opened) == list(range(RESERVES + 1, count + 1)), "no id is given twice, or skipped"
         for account, lines in wallet.books.items():
             assert page["statement"](saboteur.call, account) == sorted(lines.items())
+        booked = [(account, *line) for account, lines in wallet.books.items() for line in lines.items()]
+        cursor = worker.result()
+        while sum(len(each["legs"]) for each in followed) < len(booked):
+            cursor = page["follow"](saboteur.call, cursor, followed.append)
+        legs = [(account, each["reference"], delta) for each in followed for account, delta in each["legs"]]
+        assert sorted(legs) == sorted(booked)
         shard_map, audit = (saboteur.call("GET", path).json() for path in ("shard-map/", "audit/"))
         assert shard_map["moved"] and shard_map["accounts"] == len(audit["accounts"]) == count
         assert audit["total"] == audit["expected"]

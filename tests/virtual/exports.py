@@ -6,6 +6,7 @@ from collections import Counter
 from consensus.client.errors import OperatorError
 from consensus.client.history_export import HEADER, Export
 from consensus.supervisor.position_file import PositionFile
+from tests.virtual.following import Follower
 from tests.virtual.loop import current_process
 
 STEPS = ("written", "noted", "named", "advanced")
@@ -87,6 +88,11 @@ class Exports(Archive):
         super().__init__(world.bank)
         self._world, self._random = world, world.random("exports")
         self.bank.platter.sync_tree(self.folder)
+        self._follower = Follower(world.bank)
+
+    async def check(self):
+        await super().check()
+        await self._follower.check()
 
     async def exporter(self):
         """A program of the load. It kills its own process, at any moment, step or sync."""
@@ -98,6 +104,7 @@ class Exports(Archive):
             await asyncio.sleep(random.uniform(0, 0.3))
             killer = self.bank.loop.call_later(random.choice((random.uniform(0, 0.03), 1e3)), process.kill)
             try:
+                await self._follower.page(random.choice((1, 7, 100)))
                 piece = await self.add(random.random() < 0.5, random.choice((None, None, *STEPS)))
                 world.seen["piece with gaps" if piece.gaps else "piece"] += 1
             except Killed:

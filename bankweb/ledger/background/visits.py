@@ -7,10 +7,11 @@ from bankweb.internals import Receive, Scope, SendMessage
 from bankweb.ledger.background.ambient import ambient
 from bankweb.sockets import Application
 
-_NO_VISIT: Final = re.compile(r"/(?:api/health/\w+|api/metrics|ws/worker)/?$")
+_NO_VISIT: Final = re.compile(r"/(?:api/health/\w+|api/metrics|api/transactions/committed|ws/worker)/?$")
 """Matches the paths whose requests do not count as a person's visit to the site.
 
-Health probes, collectors of metrics and the nodes request them whether or not anybody is watching.
+Health probes, collectors of metrics, programs that follow the payments, and the nodes request them whether or
+not anybody is watching.
 """
 
 

@@ -60,6 +60,7 @@ _MARKED: Final = tuple(
 )
 
 type Period = tuple[datetime.date | None, datetime.date | None]
+type Known = tuple[dict[str, str], dict[str, str], bool]
 
 
 class AccountStatement(BankView):
@@ -131,19 +132,8 @@ def _date_or_time(name: str, text: str | None) -> datetime.date | None:
 
 
 async def with_references(page: Statement) -> Statement:
-    """Add each line's reference and bulk request, which only the site's database knows, to a statement.
-
-    The result has ``references_missing`` set if the database does not answer, or has lost some payments.
-    """
-    if not page.results:
-        return page
-    txs = list(dict.fromkeys([line.id for line in page.results]))  # in order, which the database reads faster
-    try:
-        async with asyncio.timeout(REFERENCES_WAIT_S):
-            by_tx, bulks, are_missing = await read(_known_of, txs)
-    except (DatabaseError, TimeoutError) as error:
-        _log.warning("a statement lacks its references, because of the site's database: %r", error)
-        return msgspec.structs.replace(page, references_missing=True)
+    """Add each line's reference and bulk request, which only the site's database knows, to a statement."""
+    by_tx, bulks, are_missing = await references_of([line.id for line in page.results])
     page = msgspec.structs.replace(page, references_missing=are_missing)
     if not by_tx and not bulks:
         return page
@@ -154,11 +144,22 @@ async def with_references(page: Statement) -> Statement:
     return msgspec.structs.replace(page, results=lines)
 
 
-def _known_of(txs: list[str]) -> tuple[dict[str, str], dict[str, str], bool]:
+async def references_of(txs: list[str]) -> Known:
     """Look up the reference and the bulk request of each of ``txs``, as two dictionaries by transaction id.
 
-    The third value says whether the database has lost any of these payments, and perhaps a reference with it.
+    The third value is true if the database does not answer, or has lost any of these payments.
     """
+    if not txs:
+        return {}, {}, False
+    try:
+        async with asyncio.timeout(REFERENCES_WAIT_S):
+            return await read(_known_of, list(dict.fromkeys(txs)))  # in order, which is faster to read
+    except (DatabaseError, TimeoutError) as error:
+        _log.warning("a page lacks its references, because of the site's database: %r", error)
+        return {}, {}, True
+
+
+def _known_of(txs: list[str]) -> Known:
     by_tx, bulks = references.of_lines(txs)
     bare = (tx.partition("-") for tx in txs if tx.startswith(_MARKED) and tx not in by_tx and tx not in bulks)
     return by_tx, bulks, stored_sessions.lacks_any([(session, int(number)) for session, _, number in bare])
