@@ -7,6 +7,7 @@ from typing import Final
 
 from django.http import HttpRequest, StreamingHttpResponse
 from drf_spectacular.utils import OpenApiParameter
+from msgspec.structs import replace
 
 from bankweb.identity.action_log import actor_of
 from bankweb.ledger import schemas
@@ -93,13 +94,12 @@ class Accounts(BankView):
     async def post(self, request: HttpRequest) -> Answer[schemas.Transaction]:
         """Opens accounts with the bank's next ids and a balance of 0. `opened` has the first and last id.
 
-        An opening is a transaction, so its key, `retry` and statuses are as for `POST /api/transactions/`.
+        An opening is a transaction, so its key, `reference`, `retry` and statuses are as for a payment.
         """
         key = await requests.key_of(request)
-        count = read_body(request, schemas.Opening).count if read_bytes(request) else 1
-        return await send_one(
-            request, Record.opening(count, "rest", actor_of(request), is_keyed=bool(key)), key
-        )
+        body = read_body(request, schemas.Opening) if read_bytes(request) else schemas.Opening()
+        record = Record.opening(body.count, "rest", actor_of(request), is_keyed=bool(key))
+        return await send_one(request, replace(record, reference=requests.reference_of(body)), key)
 
     @documented(
         "List accounts",

@@ -236,6 +236,7 @@ class Opening(RequestBody):
     count: Annotated[
         int, Meta(ge=1, le=OPENING_MAX), about("The number of accounts to open."), example(1)
     ] = 1
+    reference: _Reference = None
 
 
 class Opened(Body):
@@ -434,6 +435,7 @@ type _KnownReference = Annotated[str | None, about("Null if it had none, or if t
 type _KnownBulk = Annotated[
     str | None, about("The id of the bulk request that sent it, while the site has that.")
 ]
+type _Incarnation = Annotated[int, about("Rises with each reset or restore, which may undo payments.")]
 type _ReferencesMissing = Annotated[
     bool, about("True: the site's database failed or lacks payments, so a null `reference` proves nothing.")
 ]
@@ -468,7 +470,7 @@ class CommitPage(Body):
         bool,
         about("The bank was reset or restored since the last page, which may have undone earlier items."),
     ]
-    incarnation: int
+    incarnation: _Incarnation
     references_missing: _ReferencesMissing
 
 
@@ -517,6 +519,7 @@ class Statement(Page[StatementLine]):
     closing_known: Annotated[bool, about("False if the balance at the period's end is unknown.")]
     closing_time: Annotated[Time | None, about("In that case, the time of `closing_balance`, if known.")]
     references_missing: _ReferencesMissing
+    incarnation: _Incarnation
 
 
 # The number of accounts in a range, and their lowest, highest and total balance.

@@ -2,7 +2,7 @@
 
 from functools import cache
 from http import HTTPStatus
-from typing import Any
+from typing import Any, Final
 
 from django.conf import settings
 from django.urls import reverse
@@ -22,14 +22,19 @@ from rest_framework.request import Request
 from rest_framework.response import Response
 from rest_framework.views import APIView
 
+from bankweb.rest.fields import Param
 from bankweb.rest.problems import Problem
 from bankweb.rest.reference import Reference
 
+_FORMAT: Final = Param("format", "str", "", choices=("json", "yaml"))
 
-class _YamlFallback(DefaultContentNegotiation):
-    """A client that accepts neither JSON nor YAML gets YAML."""
+
+class _JsonOrYaml(DefaultContentNegotiation):
+    """``?format=`` decides, or else ``Accept``. A client that accepts neither JSON nor YAML gets YAML."""
 
     def select_renderer(self, request: Request, renderers: Any, format_suffix: Any = None) -> Any:
+        if wanted := request.query_params.get(_FORMAT.name):
+            renderers = self.filter_renderers(renderers, _FORMAT.read(wanted))
         try:
             return super().select_renderer(request, renderers, format_suffix)
         except NotAcceptable:
@@ -37,7 +42,7 @@ class _YamlFallback(DefaultContentNegotiation):
 
 
 class Schema(SpectacularAPIView):
-    """The OpenAPI document as YAML, or as JSON if the request's ``Accept`` header prefers JSON."""
+    """The OpenAPI document as YAML or JSON."""
 
     # Each format has two renderers, for two media types.
     renderer_classes = [  # noqa: RUF012  (overrides an attribute of the base class)
@@ -46,7 +51,7 @@ class Schema(SpectacularAPIView):
         OpenApiJsonRenderer,
         OpenApiJsonRenderer2,
     ]
-    content_negotiation_class = _YamlFallback
+    content_negotiation_class = _JsonOrYaml
 
     @extend_schema(exclude=True)
     def get(self, request: Request, *args: Any, **kwargs: Any) -> Response:
@@ -79,7 +84,8 @@ class Docs(APIView):
         reference = Reference(_openapi_document())
         route_id = request.query_params.get("route")
         if route_id is None:
-            return Response({"chapters": reference.chapters()}, template_name="api_docs.html")
+            context = {"ledger": reference.ledger(), "chapters": reference.chapters()}
+            return Response(context, template_name="api_docs.html")
         if route_id not in reference.routes:
             raise Problem("not_found", f"there is no route of that id; {reverse('api-docs')} lists them")
         context = {"route": reference.describe(route_id), "origin": settings.BANK_SNIPPET_ORIGIN}

@@ -24,8 +24,8 @@ class Param(NamedTuple):
 
     Attributes:
         kind: ``int``, ``bool``, ``str``, ``ints``, ``list`` or ``texts``. ``ints`` are up to 1,000
-            comma-separated integers, and a ``list`` is a comma-separated subset of ``choices``. Only
-            ``texts`` may occur several times.
+            comma-separated integers, and a ``list`` is a comma-separated subset of ``choices``. These two
+            and ``texts`` may occur several times.
         least: the minimum of an integer, inclusive.
         most: the maximum of an integer, inclusive, or another limit for the length of text.
         choices: the allowed values of a ``str`` or of the items of a ``list``.
@@ -130,6 +130,8 @@ def read_query(request: HttpRequest, *params: Param) -> dict[str, Any]:
             raise invalid(unquoted_name, f"is not a parameter of this address; known: {known_names}")
         if param.kind == "texts":
             values[name] = tuple(map(param.read, raw_values))
+        elif param.kind in ("ints", "list"):
+            values[name] = param.read(",".join(raw_values))
         elif len(raw_values) != 1:
             raise invalid(name, "occurs more than once")
         else:

@@ -35,6 +35,24 @@ _EXAMPLES: Final = {
     "Measure and test": Example("post_benchmarks", "Run a benchmark", 2, ("A", "how fast?", "B")),
     "Watch and operate": Example("get_recordings", "List recordings"),
 }
+_LEDGER: Final = (
+    "post_accounts",
+    "post_transactions",
+    "post_transactions_batch",
+    "post_transactions_bulk",
+    "get_transactions_tx_id",
+    "get_transactions_by-key",
+    "get_transactions_bulk_bulk_id",
+    "get_transactions",
+    "get_transactions_committed",
+    "get_accounts_account",
+    "get_accounts_balances",
+    "get_accounts_account_statement",
+    "get_accounts_account_statement.csv",
+    "get_health_ready",
+    "post_reset",
+)
+"""The operations with which a program uses the bank as its ledger."""
 
 
 class Field(NamedTuple):
@@ -54,6 +72,9 @@ class Reference:
             for method, operation in operations.items()
         }
         self._tags = document["tags"]
+
+    def ledger(self) -> list[Json]:
+        return [self.routes[route_id] for route_id in _LEDGER]
 
     def chapters(self) -> list[Json]:
         return [

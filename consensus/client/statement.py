@@ -75,6 +75,7 @@ class Statement(msgspec.Struct, frozen=True):
             statement then shows the balance at another time.
         opening_time, closing_time: that other time; None if it is not needed or not known.
         references_missing: the site's database did not answer, or lacks some of these payments.
+        incarnation: of the bank. It rises with each reset or restore, after which versions are used again.
     """
 
     account: AccountId
@@ -90,6 +91,7 @@ class Statement(msgspec.Struct, frozen=True):
     closing_known: bool = True
     closing_time: datetime | None = None
     references_missing: bool = False
+    incarnation: int = 0
 
 
 class Cursor(NamedTuple):

@@ -137,4 +137,4 @@ async def _read_page(changes: AccountChanges, top: Start, request: Request, init
     rest = start._replace(version=version, skip=skip, balance=balance)
     next_page = str(rest) if version > start.floor else None
     page = Statement(start.account, lines, gaps, balance, start.balance, not gaps, next_page)
-    return replace(page, closing_known=top.is_known, closing_time=top.time)
+    return replace(page, closing_known=top.is_known, closing_time=top.time, incarnation=start.incarnation)

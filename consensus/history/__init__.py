@@ -15,7 +15,9 @@ A commit travels through these modules::
     client/account_changes.py   finds an account's versions in all clusters
     client/statement_period.py  finds those of a period
     client/statement_call.py    makes a page of them, with its gaps
-    client/history_export.py    merges all clusters into one table
+    client/history_reading.py   reads all clusters from a position on
+    client/history_export.py    merges them into one table
+    client/history_page.py      makes a page of them, for a program that follows the bank
     supervisor/position_file.py remembers how far exports have read
 
 A backup takes it further::

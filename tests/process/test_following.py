@@ -34,6 +34,7 @@ class Worker:
             path = f"accounts/{account}/statement/?limit=10000"
             while path:
                 page = until(lambda path=path: self.whole_statement(path), "a statement is complete")
+                assert page["incarnation"] == self.incarnation
                 for line in page["results"]:
                     books[line["id"], account] += line["amount"]
                 path = page["next"] and page["next"].removeprefix("/api/")
@@ -53,6 +54,7 @@ class Worker:
             return None
         assert status == 200, page
         assert {gap["cause"] for gap in page["gaps"]} <= {"unreachable"} and not page["references_missing"]
+        self.incarnation = page["incarnation"]
         if page["began_anew"]:
             self.books, self.restores = self.statements(), self.restores + 1
             self.stated = set(self.books)

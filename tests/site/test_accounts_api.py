@@ -85,6 +85,8 @@ async def test_balances_see_the_versions_in_the_session_position(
     headers = {"Session-Position": paid.headers["session-position"]}
     assert (await site.get(url, headers=headers)).json["balances"] == [10, 13, 13]
     assert bank.reads == [((2,), Level.RYW, 0, (1,))]
+    repeated = url.replace("3,2", "3&ids=2")  # as generated clients send a list
+    assert (await site.get(repeated, headers=headers)).json["balances"] == [10, 13, 13]
     bank.read_refusal = "version_unknown"  # after a reset
     assert (await site.get(url, headers=headers)).status == 409
     assert (await site.get(url, headers={"Session-Position": "2"})).status == 400

@@ -197,3 +197,13 @@ async def test_request_is_not_refused_if_its_repeat_has_overtaken_it_and_paid(si
     bank.count_accounts = count_and_be_overtaken
     answer = await site.post("/api/transactions/", TYPO, headers=KEY)
     assert (answer.json["outcome"], bank.balances[61]) == ("committed", 3)
+
+
+async def test_an_opening_is_found_again_by_its_reference(site, bank, workers):
+    body = {"count": 2, "reference": "customer 17"}
+    assert (await site.post(URL, body, headers=KEY)).json["reference"] == "customer 17"
+    [found] = (await site.get("/api/transactions/?reference=customer%2017")).json["results"]
+    assert (found["opened"], found["is_opening"]) == ({"first": 61, "last": 62}, True)
+    assert (await site.post(URL, body | {"reference": "customer 18"}, headers=KEY)).status == 422
+    refused = await site.post(URL, {"reference": "a\nb"})
+    assert (refused.status, refused.json["field"], bank.last_account) == (400, "reference", 62)

@@ -249,7 +249,9 @@ async def test_action_urls_refuse_get(browser: Site, path: str) -> None:
 
 async def test_every_route_of_the_schema_is_listed_and_has_a_page(browser: Site) -> None:
     ids = re.findall(r"operationId: (\S+)", (await browser.get("/api/schema/")).text)
-    assert set(re.findall(r'href="\?route=([^"]+)"', await _get_page(browser, "/api/docs/"))) == set(ids)
+    listed = re.findall(r'href="\?route=([^"]+)"', await _get_page(browser, "/api/docs/"))
+    assert set(listed) == set(ids)
+    assert {"post_accounts", "get_transactions_committed", "post_reset"} <= set(listed[:16])
     pages = {route: await _get_page(browser, f"/api/docs/?route={route}") for route in ids}
     for words in ("<code>legs</code>", "either", "up to 200 characters, in the header", "<code>ryw</code>"):
         assert words in pages["post_transactions"]

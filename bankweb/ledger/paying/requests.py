@@ -56,8 +56,8 @@ def check_transaction(body: Any, blank: Record, last_account: int, where: str = 
     With a ``last_account`` of 0, it does not check that the accounts exist.
     """
     request, prefix = schemas.TRANSACTION.checked(body, where), where and f"{where}."
+    reference = reference_of(request, prefix)
     try:
-        reference = check_reference(request.reference) if request.reference else ""
         if isinstance(request, schemas.Transfer):
             legs: Legs = transfer_legs(request.sender, request.receiver, request.amount, last_account)
         else:
@@ -68,6 +68,13 @@ def check_transaction(body: Any, blank: Record, last_account: int, where: str = 
         return replace(blank, legs=legs, reference=reference)
     conditions = _check_and_flatten_conditions(request.conditions, legs, f"{prefix}conditions")
     return replace(blank, legs=legs, reference=reference, conditions=conditions)
+
+
+def reference_of(request: schemas.Transfer | schemas.Legs | schemas.Opening, prefix: str = "") -> str:
+    try:
+        return check_reference(request.reference) if request.reference else ""
+    except TransferError as error:
+        raise invalid(f"{prefix}{error.field}", error.detail) from error
 
 
 def _check_and_flatten_conditions(
