@@ -117,6 +117,7 @@ async def site(
     live.forget()
     processes.forget()
     monkeypatch.setattr(gateway, "client_factory", lambda: bank)
+    monkeypatch.setattr("consensus.client.history_page.Page.read", read_one_commit)
     # Without the fixture ``workers``, a test plays the nodes itself, so no cluster counts as down.
     monkeypatch.setattr("bankweb.redistribution.outage.cluster_rows", list)
     # Several tests visit every route. A real build of the manual would outlive them and their event loops.
@@ -182,3 +183,10 @@ async def workers(site: Site, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[
     yield worker_by_node
     for worker in worker_by_node.values():
         await worker.close()
+
+
+async def read_one_commit(page: Any, dial: Any) -> None:
+    """The fake bank has no history. ``tests/process/test_following.py`` follows a real one."""
+    from consensus.history.blocks import Commit
+
+    page.commits = [Commit(1, 0, "ab-1", 0, [(1, -3), (2, 3)])]

@@ -7,6 +7,7 @@ import zipfile
 from dataclasses import replace
 from functools import partial
 
+import msgspec
 import pytest
 from msgspec import structs
 
@@ -49,7 +50,9 @@ async def statements(bank, *moments):
     """Of all time, and of the periods before and after each moment. One is from before the bank began."""
     periods = [{}, {"since": at(0)}, *({end: moment} for moment in moments for end in ("since", "until"))]
     async with bank.client() as client:
-        return [await client.statement(account, **period) for account in ACCOUNTS for period in periods]
+        pages = [await client.statement(account, **period) for account in ACCOUNTS for period in periods]
+        assert {page.incarnation for page in pages} == {client.incarnation}
+    return [msgspec.structs.replace(page, incarnation=0) for page in pages]
 
 
 async def new_machine(bank):
