@@ -9,7 +9,8 @@ from collections.abc import Iterator, Mapping
 from functools import partial
 from typing import Any, Final
 
-from consensus.benchmark.engines import ENGINES, PAXOS, POSTGRES, TITLES
+from benchmarks import rest_peer
+from consensus.benchmark.engines import ENGINES, ETCD, PAXOS, POSTGRES, TITLES
 from consensus.benchmark.engines.missing import missing_engines
 from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.runner import run_bench
@@ -26,12 +27,14 @@ CROSS_PCTS: Final = (0.0, 20.0, 80.0)
 async def _benchmark(report: Report, options: argparse.Namespace) -> None:
     peers = _installed_peers()
     engines = [PAXOS, *peers]
-    for cross_pct in CROSS_PCTS:
+    for cross_pct in () if options.only_rest else CROSS_PCTS:
         bench = BenchOptions(clients=options.clients, duration_s=options.duration, cross_pct=cross_pct)
         bench.check()
         measurements = {TITLES[engine]: partial(_measure, engine, bench) for engine in engines}
         name = f"{cross_pct:g} % across clusters, {options.clients} clients"
         await report.measure(Group(name, measurements, partial(_figures, peers)), options.rounds)
+    if ETCD in peers:
+        await report.measure(rest_peer.group(options.clients, options.duration), options.rounds)
 
 
 def _installed_peers() -> list[str]:
@@ -74,6 +77,7 @@ def main(argv: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="python -m benchmarks.peers", description=__doc__)
     parser.add_argument("--clients", type=int, default=50, help="operations in flight (50)")
     parser.add_argument("--duration", type=float, default=5.0, help="seconds of each measurement (5)")
+    parser.add_argument("--only-rest", action="store_true", help="compare only REST with etcd's JSON gateway")
     return run_program("bench-peers", parser, argv, _benchmark)
 
 

@@ -335,6 +335,14 @@ class KeptTransaction(Transaction, kw_only=True):
         return self.id.startswith(KEPT_PREFIX.hex())
 
     @property
+    def why_untraced(self) -> str:
+        if self.is_traced:
+            return ""
+        if self.is_opening or self.source == "batch":
+            return f"The steps of {'an opening' if self.is_opening else 'a batch'} are not recorded"
+        return "While REST calls come quickly, steps are recorded only for those with ?trace=true"
+
+    @property
     def payers(self) -> list[tuple[int, int]]:
         return [(account, -delta) for account, delta in self.legs if delta < 0]
 
@@ -357,6 +365,7 @@ class Steps(Body):
     settled: Annotated[bool, about("False while more events may arrive; repeat the request.")]
     clusters: Annotated[list[StepCluster], about("The clusters it touched, the coordinating one first.")]
     steps: Annotated[list[Document], about("Trace events of schema v1, by time (UTC, microseconds).")]
+    why_untraced: Annotated[str, about("Why its steps were not recorded, else empty.")]
 
 
 class BatchResult(Body):

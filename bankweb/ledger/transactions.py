@@ -41,10 +41,13 @@ REFERENCE = Param(
     "Only transactions with exactly this reference, also items of batches.",
     most=REFERENCE_MAX,
 )
+TRACE = Param("trace", "bool", "Record its steps, however busy the site is.", default=False)
 
 
-async def send_one(request: HttpRequest, record: Record, key: str) -> Answer[schemas.Transaction]:
-    [told] = await sending.send([record], key, keys.owner_of(request))
+async def send_one(
+    request: HttpRequest, record: Record, key: str, *, must_trace: bool = False
+) -> Answer[schemas.Transaction]:
+    [told] = await sending.send([record], key, keys.owner_of(request), must_trace=must_trace)
     body = told.answer(has_key=bool(key))
     if body.outcome == UNKNOWN:
         location = reverse("api-transaction", args=[body.id])
@@ -57,7 +60,7 @@ class Transactions(BankView):
     @documented(
         "Run one transaction",
         body=schemas.TRANSACTION,
-        params=(requests.KEY,),
+        params=(requests.KEY, TRACE),
         errors=(409, 422, 503),
         statuses=(200, 202),
     )
@@ -74,9 +77,9 @@ class Transactions(BankView):
         To make a read at the level `ryw` (read your writes) see this transaction, send the response's
         `Session-Position` header with that read.
         """
-        key = await requests.key_of(request)
+        must_trace, key = read_query(request, TRACE)["trace"], await requests.key_of(request)
         [record] = await requests.read_records(request, "rest", key)
-        return await send_one(request, record, key)
+        return await send_one(request, record, key, must_trace=must_trace)
 
     @documented(
         "List stored transactions",
@@ -169,8 +172,8 @@ class TransactionSteps(BankView):
     async def get(self, request: HttpRequest, tx_id: str) -> schemas.Steps:
         """Trace events from all nodes involved: locks, votes, the decision, log applications and messages.
 
-        Transactions from forms, and up to 50 single REST calls a second, are recorded in full. Transactions
-        in batches are not. Events arrive up to a second late, so repeat the request until `settled` is true.
+        They are recorded for forms, for single REST calls with `?trace=true`, and for a few without.
+        Events arrive up to a second late, so repeat the request until `settled` is true.
         """
         transaction = await look_up(tx_id)
         if transaction is None:
@@ -180,7 +183,9 @@ class TransactionSteps(BankView):
             schemas.StepCluster(cluster_id, _members(cluster_id, collected.steps))
             for cluster_id in transaction.clusters
         ]
-        return schemas.Steps(transaction.id, collected.settled, clusters, collected.steps)
+        return schemas.Steps(
+            transaction.id, collected.settled, clusters, collected.steps, transaction.why_untraced
+        )
 
 
 def _members(cluster: ClusterId, steps: list[Document]) -> list[NodeId]:

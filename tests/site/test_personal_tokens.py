@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.site.fakes import FakeBank, Site
+from tests.site.fakes import FakeBank, Site, until
 from tests.site.test_people import create_user, sign_in_with_password
 
 TRANSFER = {"sender": 1, "receiver": 2, "amount": 1}
@@ -176,3 +176,21 @@ async def test_the_line_on_the_page_reads_the_banks_token(
         f'curl() {{ printf %s "$2"; }}; {line}', stdout=asyncio.subprocess.PIPE
     )
     assert (await shell.communicate())[0].decode() == f"Authorization: Token {token}"
+
+
+async def test_requests_share_a_query_only_if_it_begins_after_they_arrived(site: Site, monkeypatch) -> None:
+    from bankweb.identity import personal_tokens
+
+    async def read(*_: object) -> object:
+        queries.append(asyncio.get_running_loop().create_future())
+        return await queries[-1]
+
+    queries = []
+    monkeypatch.setattr(personal_tokens.store, "read", read)
+    together = asyncio.gather(*(personal_tokens.holder_of("person-a") for _ in range(3)))
+    await until(lambda: queries)
+    after_revoking = asyncio.create_task(personal_tokens.holder_of("person-a"))
+    await until(lambda: len(queries) == 2)
+    queries[0].set_result("ann")
+    queries[1].set_result(None)
+    assert (await together, await after_revoking) == (["ann"] * 3, None)

@@ -131,11 +131,11 @@ async def test_steps_per_transaction_and_buffered_transactions_are_limited(
 
 async def test_tracing_of_rest_calls_is_rate_limited(site: Site, bank: FakeBank) -> None:
     """The limit keeps a client that floods the site from causing more and more traces."""
-    allowance = Allowance()  # a burst of 100, then 50 per second
-    assert all(allowance.should_trace("rest", now_s=50.0) for _ in range(100))
+    allowance = Allowance()  # a burst of 30, then one per second
+    assert all(allowance.should_trace("rest", now_s=50.0) for _ in range(30))
     assert not allowance.should_trace("rest", now_s=50.0)
     assert allowance.should_trace("form", now_s=50.0), "transactions from forms are always traced"
-    assert [allowance.should_trace("rest", now_s=51.0) for _ in range(51)].count(True) == 50
+    assert [allowance.should_trace("rest", now_s=53.0) for _ in range(9)].count(True) == 3
 
     answer = await site.post("/api/transactions/", {"sender": 1, "receiver": 33, "amount": 3})
     assert bank.keep_flags == [True]
@@ -143,6 +143,16 @@ async def test_tracing_of_rest_calls_is_rate_limited(site: Site, bank: FakeBank)
     assert (body["steps"], body["settled"]) == ([], True), (
         "the fake bank's id lacks KEPT_PREFIX, so no steps are expected"
     )
+
+
+async def test_a_call_that_asks_is_traced_beyond_the_limit(site: Site, bank: FakeBank, monkeypatch) -> None:
+    monkeypatch.setattr(Allowance, "should_trace", lambda *_: False)
+    transfer = {"sender": 1, "receiver": 33, "amount": 3}
+    untraced = (await site.post("/api/transactions/", transfer)).json["id"]
+    await site.post("/api/transactions/?trace=true", transfer)
+    assert bank.keep_flags == [False, True]
+    assert "?trace=true" in (await site.get(f"/api/transactions/{untraced}/steps/")).json["why_untraced"]
+    assert "?trace=true" in (await site.get(f"/transactions/{untraced}/")).text
 
 
 async def test_steps_of_an_unknown_transaction_are_a_404(site: Site) -> None:

@@ -27,9 +27,9 @@ from consensus.client.results import COMMITTED, NO_MAJORITY, REFUSED, TxResult
 from consensus.trace.words import in_words
 
 RESOLVE_ROUNDS_MAX: Final = 5
-RATE_PER_S: Final = 50.0
+RATE_PER_S: Final = 1.0
 """The average number of REST calls per second that can be traced."""
-BURST: Final = 100.0
+BURST: Final = 30.0
 """The number of REST calls that can be traced in a burst after an idle period."""
 
 
@@ -62,15 +62,16 @@ class Allowance:
 _allowance = Allowance()
 
 
-async def send(items: list[Record], key: str, owner: str) -> list[Told]:
+async def send(items: list[Record], key: str, owner: str, *, must_trace: bool = False) -> list[Told]:
     """Run independent transactions, and tell their outcomes. ``key`` is one of ``owner``'s, or empty."""
     full_key = Key.of(owner, key, items) if key else None
-    return await keys.run_once(full_key, _send(items, full_key))
+    return await keys.run_once(full_key, _send(items, full_key, must_trace))
 
 
-async def _send(items: list[Record], key: Key | None) -> list[Told]:
+async def _send(items: list[Record], key: Key | None, must_trace: bool) -> list[Told]:
     is_batch = items[0].is_item
-    keep = not is_batch and not items[0].is_opening and _allowance.should_trace(items[0].source)
+    is_payment = not is_batch and not items[0].is_opening
+    keep = is_payment and (must_trace or _allowance.should_trace(items[0].source))
     if key is None:
         claim, reservation = None, await keys.announce(items, keep=keep)
     else:
