@@ -50,6 +50,13 @@ async def test_every_rest_route_is_documented(site: Site, document: Any) -> None
     }
 
 
+async def test_the_format_in_the_query_overrules_the_accepted_one(site: Site, document: Any) -> None:
+    assert (await site.get("/api/schema/?format=json")).json == document
+    as_yaml = await site.get("/api/schema/?format=yaml", headers={"accept": "application/json"})
+    assert as_yaml.text.startswith("openapi: ")
+    assert (await site.get("/api/schema/?format=xml")).json["field"] == "format"
+
+
 async def test_every_operation_documents_its_errors_as_problem_json(document: Any) -> None:
     for path, operations in document["paths"].items():
         for method, operation in operations.items():
@@ -225,10 +232,3 @@ async def test_a_body_is_required_unless_it_may_be_left_out(document: Any) -> No
         "/api/clusters/{cluster}/fill/",
         "/api/reset/",
     }
-
-
-async def test_the_format_in_the_query_overrules_the_accepted_one(site: Site, document: Any) -> None:
-    assert (await site.get("/api/schema/?format=json")).json == document
-    as_yaml = await site.get("/api/schema/?format=yaml", headers={"accept": "application/json"})
-    assert as_yaml.text.startswith("openapi: ")
-    assert (await site.get("/api/schema/?format=xml")).json["field"] == "format"
