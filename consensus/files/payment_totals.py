@@ -44,7 +44,7 @@ class Totals:
     def figures(self, balances: Mapping[int, int | None]) -> dict[str, Any]:
         """The figures for a preview of the payment, given the ``balances`` of the largest payers.
 
-        Payers that lack the money are listed first.
+        Payers that lack the money are listed first. The sum is of all rows that are sent, as money may come.
         """
         payers = [Payer(account, self.owed[account], balance) for account, balance in balances.items()]
         shown = sorted(payers, key=lambda payer: not payer.is_short)[:PAYERS_SHOWN]
@@ -53,15 +53,9 @@ class Totals:
             for index, (sender, _, amount) in self._rows.items()
             if (balance := balances.get(sender)) is not None and amount > balance + self.due[sender]
         }
-        payable = self.owed.copy()
-        for index, amount in uncovered.items():
-            payable[self._rows[index][0]] -= amount
-        for account, _, balance in payers:
-            if balance is not None:  # each of its other rows may be covered, and yet not all of them
-                payable[account] = min(payable[account], balance + self.due[account])
         is_covered = len(payers) == len(self.owed) and all(payer.covered == payer.amount for payer in payers)
         return {
-            "sum": payable.total(),
+            "sum": self.owed.total() - sum(uncovered.values()),
             "is_covered": is_covered,
             "payer_count": len(self.owed),
             "receiver_count": len(self.due),

@@ -116,7 +116,7 @@
     const route = routeOf(location.pathname);
     if (route === "/redistributions/" || (route === "/redistributions/<id>/" && element.closest("#stage")))
       return "/shards/";
-    if (route === "/transactions/bulk/") return "/transactions/"; // shown again with the errors of a file
+    if (route === "/transactions/bulk/") return "/transactions/"; // its list of files, or itself with a file's errors
     // A simulation's form is posted to /lab/, which shows /lab/verify/ again if it has errors.
     return document.querySelector("#simulate-title") ? "/lab/verify/" : route;
   }

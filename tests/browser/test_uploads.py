@@ -105,7 +105,7 @@ def test_preview_and_result_say_what_is_not_paid(visit: Visit, tmp_path: Path) -
     page.get_by_role("checkbox", name="open").uncheck()
     page.get_by_role("checkbox", name="cancelled").check()
     page.get_by_role("button", name="Ticked rows").click()
-    expect(page.locator(".answer > div").first).to_have_text(re.compile(r"at most\s*10\s*$"))
+    expect(page.locator(".answer > div").first).to_have_text(re.compile(r"at most\s*18\s*$"))
     remarks = [re.compile(text) for text in ("Left out: 1", "not 'Net pay'", "says 'cancelled'")]
     expect(page.locator(".remarks > li")).to_have_text(remarks)
     page.get_by_role("button", name="Pay a total of at most").click()

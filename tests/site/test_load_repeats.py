@@ -1,6 +1,10 @@
 """``load`` pays no row that equals a transfer of another request, unless the user allows it."""
 
+from importlib import import_module
+
 import pytest
+from asgiref.sync import sync_to_async
+from django.apps import apps
 
 from tests.site.test_bulks import URL, clerk, restore, send, settled, short_waits, two_days_pass  # noqa: F401
 from tests.site.test_loads import CHAIN, operator, times_paid  # noqa: F401
@@ -105,3 +109,18 @@ async def test_an_unfinished_upload_is_finished_on_its_page(operator, clerk, ban
     await clerk.confirm(url)
     assert "Send the rest" not in await operator.load(text=text, fails=True)
     assert times_paid(bank) == [1, 1, 1]
+
+
+async def test_the_requests_of_an_earlier_release_get_the_digests_of_their_files(operator, site):
+    from bankweb.ledger.models import Bulk
+
+    async def digests():
+        return [row.file_hash async for row in Bulk.objects.order_by("id")]
+
+    await operator.load()
+    await send(site, b"7,8,1\n", key="file")
+    await send(site)
+    before = await digests()
+    await Bulk.objects.aupdate(file_hash="")
+    await sync_to_async(import_module("bankweb.ledger.migrations.0020_paid_files").name_the_files)(apps, None)
+    assert await digests() == before and before.count("") == 1
