@@ -33,7 +33,8 @@ _NO_MONEY_TITLE: Final = re.compile(r"\b(?:date|day|month|year|period|hours|days
 def may_matter(title: str, cells: Collection[str]) -> bool:
     """Whether the column ``title`` may hold statuses or currencies, judging by (some of) its ``cells``."""
     values = set(map(str.strip, cells))
-    return names_statuses(title) or has_currencies(title, values) or any(map(is_status, values))
+    is_named = names_statuses(title) or words(title) == "state"
+    return is_named or has_currencies(title, values) or any(map(is_status, values))
 
 
 def is_reference(title: str) -> bool:

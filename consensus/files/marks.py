@@ -33,7 +33,6 @@ _FIGURE_TITLE: Final = re.compile(
 )
 _CURRENCY_TITLE: Final = re.compile(r"currenc|ccy|\bcurr?\b|w.{1,3}hrung|devise|moneda|^asset$")
 _STATUS_TITLE: Final = re.compile(r"statu[st]|stat[eo]\b|estado|\b[eé]tat|zustand|outcome|result\b|block$")
-_NO_TITLE: Final = re.compile(r"|(?:unnamed|column) ?\d+")  # as pandas and Excel fill one in
 _FILLER: Final = re.compile(
     r"^(?:is|date|already|payment|manager) ?|(?:at|on|date|am|status)$"
     r"|\b(?:already|date|payment|invoice|amount|for|status|flag|reason|y n|yes no|am|by .*)\b|\?"
@@ -81,13 +80,14 @@ def harmless_values(title: str, counts: Counter[str]) -> set[str]:
         return set(counts)
     texts = {value: words(value) for value in counts}
     distinct = set(texts.values())
-    if counts.total() > 1 and len(distinct) == 1 and not names_statuses(title):
+    may_be_statuses = names_statuses(title) or is_untitled(title) or name == "state"
+    if counts.total() > 1 and len(distinct) == 1 and not may_be_statuses:
         return set() if _says_stop(*distinct) else set(counts)
     # Beside "approved", it is the approval that may be pending.
     unclear = "pending" if "approved" in distinct else None
     to_pay = {value for value, text in texts.items() if _is_still_to_pay(name, text) and text != unclear}
     # Under a title such as "Complaint", the rows that say "open" may be the ones to leave out.
-    return to_pay if names_statuses(title) or to_pay == set(counts) else set()
+    return to_pay if may_be_statuses or to_pay == set(counts) else set()
 
 
 def _describes_the_payment(title: str, filled: Collection[str]) -> bool:
@@ -134,10 +134,17 @@ def is_status(cell: str) -> bool:
 
 
 def names_statuses(title: str) -> bool:
-    """Whether a column is for statuses. One without a title may well be."""
+    """Whether the title is for statuses. "State" alone may be part of an address."""
     name = words(title)
-    is_named = _STATUS_TITLE.search(name) or _NO_TITLE.fullmatch(name)
-    return bool(is_named) or _asks_to_stop(name) or _asks_for_consent(name)
+    return name != "state" and bool(
+        _STATUS_TITLE.search(name) or _asks_to_stop(name) or _asks_for_consent(name)
+    )
+
+
+def is_untitled(title: str) -> bool:
+    return (
+        re.fullmatch(r"|(?:unnamed|column) ?\d+", words(title)) is not None
+    )  # as pandas and Excel fill one in
 
 
 def has_currencies(title: str, values: Collection[str]) -> bool:

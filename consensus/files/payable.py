@@ -196,7 +196,7 @@ def _chosen_rows(columns: list[list[str]], filters: list[Filter]) -> list[int]:
 def _harmless_values(title: str, place: int, counts: Counter[str]) -> set[str]:
     if title in _CAUSES:
         return {""}
-    is_row_number = place == 0 and not title and all(map(str.isdecimal, counts))  # as pandas writes them
+    is_row_number = place == 0 and marks.is_untitled(title) and all(map(str.isdecimal, counts))
     is_own = marks.is_only_own(title, counts) and set(counts) - {""} != {"invalid"}  # which anybody may write
     is_exempt = is_own or (is_row_number and len(counts) == counts.total())
     return set(counts) if is_exempt else marks.harmless_values(title, counts)
