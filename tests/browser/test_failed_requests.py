@@ -3,6 +3,8 @@
 import pytest
 from playwright.sync_api import expect
 
+from tests.browser.stage import settled
+
 PROXYS_PAGE = "<main><input type=password></main>"
 
 
@@ -23,3 +25,20 @@ def test_a_page_says_that_a_file_did_not_load(visit, file: str) -> None:
     expect(page.locator("#failed")).to_be_visible()
     visitor.page_problems.clear()
     expect(visitor.open_live_page().locator("#failed")).to_be_hidden()
+
+
+def test_the_sandbox_goes_on_after_a_failed_request_and_names_a_lost_session(visit) -> None:
+    visitor = visit()
+    page = visitor.page
+    page.goto("/lab/step/#one=3&moves=prepare+1+X")
+    settled(page)
+    page.route(lambda url: "first=" in url and "ahead" not in url, lambda route: route.abort(), times=1)
+    page.locator("[data-pick=offer][data-id='1-2 Prepare 1']").click()
+    expect(page.locator("#toasts")).to_contain_text("cannot be reached")
+    settled(page)
+    expect(page.get_by_role("button", name="One beat forward")).to_be_enabled()
+
+    visitor.context.clear_cookies()
+    page.locator("[data-pick=offer][data-id='1-3 Prepare 1']").click()
+    expect(page.locator("#toasts")).to_contain_text("signed out")
+    visitor.page_problems[:] = [each for each in visitor.page_problems if "ERR_FAILED" not in each]

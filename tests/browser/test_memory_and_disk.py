@@ -95,12 +95,12 @@ def test_a_puzzle_offers_the_crash_before_the_write_and_is_marked_if_the_hints_p
     page.get_by_role("button", name="Show me").click()
     for _ in range(5):
         page.get_by_role("button", name="Make that move").click()
-    expect(page.locator("[data-exercise-banner=solved]")).to_contain_text("hints’ moves")
+    expect(page.locator("[data-exercise-banner=solved]")).to_contain_text("with help")
     page.reload()
-    expect(page.locator("[data-exercise-banner=solved]")).to_contain_text("hints’ moves")
+    expect(page.locator("[data-exercise-banner=solved]")).to_contain_text("with help")
     page.goto("/lab/")
     card = page.locator("[data-exercise=decision-on-disk][data-seen]")
-    expect(card.get_by_text("by the hints")).to_be_visible()
+    expect(card.get_by_text("with help")).to_be_visible()
 
     card.get_by_role("link").click()
     settled(page)
@@ -115,7 +115,7 @@ def test_a_puzzle_offers_the_crash_before_the_write_and_is_marked_if_the_hints_p
     expect(page.locator(".exercise-status")).to_have_text("Solved.")
     page.goto("/lab/")
     expect(card).to_be_visible()
-    expect(card.get_by_text("by the hints")).to_be_hidden()
+    expect(card.get_by_text("with help")).to_be_hidden()
 
 
 def test_a_small_phone_shows_the_button_that_an_exercise_names(visit):

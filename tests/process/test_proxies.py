@@ -91,8 +91,8 @@ def test_the_guides_command_is_safe_behind_tls(tmp_path: Path, monkeypatch: pyte
                 page.locator("#transfer-form").get_by_role("button", name="Send").click()
                 expect(page.locator("#outcome")).to_contain_text("committed", timeout=WAIT_MS)
                 assert {cookie["secure"] for cookie in page.context.cookies()} == {True}
-                assert f"{site}/api/transactions/" in page.content()
-                assert "http://localhost" not in page.content()
+                page.goto(f"{site}/api/docs/?route=get_nodes")
+                expect(page.locator("[data-curl]")).to_contain_text(f"{site}/api/nodes/", timeout=WAIT_MS)
         finally:
             proxy.stop()
 

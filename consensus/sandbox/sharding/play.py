@@ -71,6 +71,8 @@ def caption_of(state: SmallMap) -> str:
             f"A hint arrives: cluster {cluster} has account {account} in epoch {epoch}. The client {verdict}."
         )
     moved = {0: "No account has", 1: "One account has"}.get(state.moved, f"{state.moved} accounts have")
+    if state.verb == "split":
+        return f"{_verdict_on_split(state)} {moved} moved."
     opening = {
         "": "Change the placement or the traffic, or click an account.",
         "place": _PLACEMENTS[state.placement],
@@ -78,7 +80,6 @@ def caption_of(state: SmallMap) -> str:
         "add": f"A cluster is added. {moved} moved.",
         "remove": f"A cluster is removed. {moved} moved.",
         "move": f"{moved} moved.",
-        "split": f"The range is split. {moved} moved.",
         "learn": f"The planner has read the traffic. {moved} moved.",
     }[state.verb]
     if state.verb == "learn" and (reason := _why_uneven(state)):
@@ -87,6 +88,14 @@ def caption_of(state: SmallMap) -> str:
         f"{opening} Of {len(state.transfers)} transfers, {state.across} cross{'es' * (state.across == 1)}, "
         f"and the busiest cluster has {max(state.loads)} of {sum(state.loads)} accesses."
     )
+
+
+def _verdict_on_split(state: SmallMap) -> str:
+    first = min(account for account in ACCOUNTS if state.owners[account] != state.before[account])
+    lower, upper = (state.loads[state.owners[account] - 1] for account in (first - 1, first))
+    if lower == upper:
+        return f"This split halves the load: each of its two clusters has {lower} accesses."
+    return f"This split does not halve the load: its two clusters have {lower} and {upper} accesses."
 
 
 def _why_uneven(state: SmallMap) -> str:
@@ -146,8 +155,8 @@ def _short(move: str) -> str:
     match move.split():
         case ["move", accounts, cluster]:
             return f"{accounts.replace('.', ', ')} → {cluster}"
-        case ["split", _, _]:
-            return "split"  # where would give a story's task away
+        case ["split", first, _]:
+            return f"split at {first}"
         case ["late", _, _]:
             return "late hint"
         case _:

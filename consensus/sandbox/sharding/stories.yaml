@@ -82,7 +82,7 @@
     0: Each cluster has a range of four accounts, and the same load. But traffic changes.
     1: The newest accounts become the busiest, and their range has {busiest} of {accesses} accesses.
     2: Your turn. All of 9 to 12 go to cluster {asked}. Click one of them, and split the range so that a new cluster takes half of its load.
-    3: Only {moved} accounts move, and the highest load falls from {2.busiest} to {busiest}. But the cut separates partners, so {across} transfers cross instead of {2.across}.
+    3: The cut before 11 is the right one. Only {moved} accounts move, and the highest load falls from {2.busiest} to {busiest}. But it separates partners, so {across} transfers cross instead of {2.across}.
     4: Spanner and CockroachDB store such cuts in a directory of ranges. This bank moves single accounts instead.
   questions:
     1:

@@ -26,7 +26,7 @@ export function isProxysSignIn({ ok, status, headers }) {
 export async function ask(url, options = {}) {
   const response = await fetch(url, options).catch((cause) => {
     if (cause.name !== "TypeError") throw cause;
-    throw new Error(options.method === "POST" ? `The site cannot be reached. ${MAY_BE_DONE}` : "the site cannot be reached", { cause });
+    throw new Error(options.method === "POST" ? `The site cannot be reached. ${MAY_BE_DONE}` : "the site cannot be reached; try again", { cause });
   });
   const isSentToSignIn = response.redirected && new URL(response.url).pathname.endsWith("/sign-in/");
   if (isProxysSignIn(response) || isSentToSignIn || response.status === 401) throw new Error("you are signed out; reload the page to sign in");

@@ -14,7 +14,7 @@ import { plannersTable, tableOf } from "../partitioner/table.js";
 import { engineAt } from "../sandbox/engine.js";
 import { ExerciseBanner } from "../sandbox/exercise.js";
 import { mendedFields } from "../sandbox/mend.js";
-import { noteAnswer, noteNewAttempt, noteSolved, noteWatched } from "../sandbox/progress.js";
+import { noteAnswer, noteHelp, noteNewAttempt, noteSolved, noteWatched } from "../sandbox/progress.js";
 import { copyLink } from "../shell/clipboard.js";
 import { toast } from "../shell/toasts.js";
 
@@ -270,6 +270,7 @@ class ByHand {
   #toggleGains() {
     const { practice, player } = this;
     practice.showsGains = !practice.showsGains;
+    if (this.exercise && !this.banner.isSolved) noteHelp(this.exercise.name);
     practice.show(null, player.index);
   }
 

@@ -24,7 +24,7 @@ function addMarks() {
   for (const card of findAll("[data-story], [data-first-story]"))
     card.append(make("span", { class: "learn-answer", "data-answer": "" }), tickOf("done"));
   for (const link of findAll("[data-exercise] > a"))
-    link.after(tickOf("solved"), make("span", { class: "muted small", "data-shown": "" }, "by the hints"));
+    link.after(tickOf("solved"), make("span", { class: "muted small", "data-shown": "" }, "with help"));
 }
 
 function showProgress() {
@@ -47,13 +47,14 @@ function showProgress() {
   }
 }
 
-/** A card is also found by the heading of its chapter, and a puzzle by its task. */
+/** A card is also found by the heading of its chapter, a puzzle by its task, and both it and an exercise by kind and level. */
 const cards = findAll("[data-story], [data-exercise], [data-scenario]").map((element) => {
   const { answers = "", asks = "" } = element.dataset;
   const [item, section] = ["li", "[data-chapter]"].map((selector) => element.closest(selector));
   const title = find("strong", item) ?? find("a", item);
   const about = [find("strong + .muted", item)?.textContent, title.title, asks].join(" ");
-  const chapter = find("h2", section).textContent;
+  const kind = item.dataset.exercise && (item.closest(".learn-puzzles") ? "puzzle" : "exercise");
+  const chapter = [find("h2", section).textContent, kind, kind && find(".small", item).textContent].join(" ");
   const texts = { title: title.textContent, about, chapter, answers: answers.split("|") };
   return { element, item, section, isStory: "story" in element.dataset, ...texts };
 });

@@ -15,6 +15,8 @@ import { mean, outlineOf, WeightPlaces } from "./weights.js";
 const GAP = 14;
 /** Of a wide picture. css/hand.css puts the table beside it. */
 const BOARD_SHARE = 0.67;
+/** Whoever works out gains must be able to read the weights, also in a low window. */
+const SCALE_MIN = 0.7;
 const through = (points) => `M${points.map(({ x, y }) => `${x.toFixed(1)} ${y.toFixed(1)}`).join("L")}`;
 const hueOf = ({ clusters }, side) => ((clusters[side] - 1) % 6) + 1;
 /** Two clusters that are six apart would look alike. */
@@ -22,9 +24,10 @@ const hue = (scene, side) => (side === undefined ? null : side && hueOf(scene, 0
 const worth = (gain) => `${gain < 0 ? "loss" : "gain"} ${Math.abs(gain)}`;
 const tone = (gain) => (gain > 0 ? "is-gain" : "");
 
-/** While a move is chosen, the vertices that share no net with it recede. */
-const aside = ({ chosen, nets }, vertex) => (
-  Number.isInteger(chosen) && !nets.some(({ pins }) => pins.includes(chosen) && pins.includes(vertex)) && vertex !== chosen ? "is-remote" : ""
+/** While a move is chosen, whatever shares no net with it recedes. Not after a wrong pick, since the next try needs it all. */
+const hasFocus = ({ chosen, isPractice }) => Number.isInteger(chosen) && !isPractice;
+const aside = (scene, vertex) => (
+  hasFocus(scene) && !scene.nets.some(({ pins }) => pins.includes(scene.chosen) && pins.includes(vertex)) && vertex !== scene.chosen ? "is-remote" : ""
 );
 
 function layOut({ names, table }, width, height) {
@@ -60,17 +63,19 @@ export class HandPicture extends Picture {
     super.show(scene);
   }
 
-  describe(width, height) {
-    const { scene } = this;
+  describe(fullWidth, fullHeight) {
+    const { scene, size } = this;
+    const [width, height] = scene.isPractice ? [Math.min(fullWidth, size.width / SCALE_MIN), Math.min(fullHeight, size.height / SCALE_MIN)] : [fullWidth, fullHeight];
     const layout = layOut(scene, width, height);
     this.sheet.fit(layout.isNarrow);
     const seats = this.#seats(layout).map((seat, vertex) => (vertex === this.dragged?.vertex ? this.dragged : seat));
     const context = { scene, layout, seats, canPick: "account" in this.onPick, hueOf: (side) => hue(scene, side) };
+    const [hulls, lines, weights] = nets(context);
     return {
       width,
       height,
       marks: [
-        territories(context), ...nets(context), groups(context), accounts(context), gains(context), cutSign(context), cutMeaning(context),
+        territories(context), hulls, lines, groups(context), accounts(context), weights, gains(context), cutSign(context), cutMeaning(context),
         ...panelsOf(context),
       ].filter(Boolean),
     };
@@ -188,7 +193,7 @@ function nets({ scene, layout: { board, radius }, seats }) {
     const key = net.pins.map((pin) => scene.members[pin][0]).join();
     const state = `${crossing ? "is-cut" : ""} ${net.pins.includes(scene.chosen) ? "is-touched" : ""}`;
     const counts = Number.isInteger(scene.chosen) ? partOfGain(net, scene) !== 0 : crossing || net.weight > 1 || isHull;
-    const isNamed = scene.hasTerms ? !Number.isInteger(scene.chosen) || net.pins.includes(scene.chosen) : scene.hasKey ? crossing : counts;
+    const isNamed = scene.hasTerms ? !hasFocus(scene) || net.pins.includes(scene.chosen) : scene.hasKey ? crossing : counts;
     return {
       isHull,
       shape: mark("path", key, {
@@ -204,7 +209,7 @@ function nets({ scene, layout: { board, radius }, seats }) {
       ),
     };
   });
-  const look = { class: Number.isInteger(scene.chosen) ? "is-choosing" : null };
+  const look = { class: hasFocus(scene) ? "is-choosing" : null };
   return [
     mark("g", "hulls", look, drawn.filter(({ isHull }) => isHull).map(({ shape }) => shape)),
     mark("g", "lines", scene.stressesBands ? { class: "is-choosing" } : look, drawn.filter(({ isHull }) => !isHull).map(({ shape }) => shape)),

@@ -89,7 +89,7 @@ function* beatsOfFm(lesson) {
   if (lesson.isExample) {
     yield { phase, kind: "nets", caption: `Circles are accounts. Lines and bands are their transfers, of which ${cut} cross. The goal is that few do.`, scene };
     yield { phase, kind: "bands", caption: "The transfers of a band touch three accounts. So this is a hypergraph, whose edges are called nets.", scene: { ...scene, stressesBands: true } };
-  } else yield { phase, kind: "nets", caption: `In this hypergraph, a net joins the accounts of a transfer. The goal: ${cut ? `fewer than ${cut}` : "no"} transfers cross.`, scene };
+  } else yield { phase, kind: "nets", caption: `In this hypergraph, a net joins the accounts of a transfer. Now ${cut} ${cut === 1 ? "crosses" : "cross"}, and the goal is that few do.`, scene };
   yield { phase, kind: "gains", caption: "Fiduccia–Mattheyses (FM) sorts the accounts by gain: how far the cut falls if one moves.", scene: { ...sceneAfter(base, passes[0], 0), chosen: null } };
   for (const [index, pass] of passes.entries()) {
     const name = `Pass ${index + 1}`;

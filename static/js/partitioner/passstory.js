@@ -1,5 +1,6 @@
 /** A story of Learn: steps of the planner's runs, with its own sentences (consensus/sandbox/fm/stories.py). */
 
+import { readingMs } from "../stage/player.js";
 import { beatsOf } from "./passes.js";
 import { plannersTable } from "./table.js";
 
@@ -27,7 +28,7 @@ export function storyBeats(story, lessons) {
       graph,
       question,
       caption: question ? `${say} ${question.ask}` : say,
-      lasts: 50 * say.length,
+      lasts: readingMs(say),
       scene: { ...scene, hasTerms: true, subject: story.name, ...VIEWS[show]?.(scene, lessons[graph]), ...picked },
     };
   });

@@ -104,7 +104,7 @@ export class SandboxPage {
     } catch (error) {
       this.link = undefined;
       this.banner.begin();
-      this.sandbox.refuse(`This link cannot be played. ${error.message}`);
+      this.sandbox.refuse(`This link cannot be played. ${sentenceOf(error.message)}`);
     }
   }
 
@@ -231,7 +231,7 @@ export class SandboxPage {
       player,
       branches: { current },
     } = this.sandbox;
-    const isWatched = this.listed && current.isGiven && current.seen >= player.beats.length - 1;
+    const isWatched = this.listed && current.isGiven && current.seen >= this.telling.lastBeat;
     this.skipped = isWatched ? noteWatched(this.listed.name, player.beats) : undefined;
     show(this.parts.skipped, player.index === player.beats.length - 1 && player.index > this.skipped);
   }
@@ -364,6 +364,8 @@ export class SandboxPage {
     return openSlides(this.root, shown, title || "One value", options);
   }
 }
+
+const sentenceOf = (words) => words.replace(/^./, (first) => first.toUpperCase()).replace(/\w$/, "$&.");
 
 const listedIn = ({ stories }, { story, title }) =>
   stories.find((each) => each.name === story) ?? stories.find((each) => each.link && each.title === title);

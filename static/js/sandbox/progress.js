@@ -14,7 +14,7 @@ const forget = (name) =>
     storage.setItem(KEY, [...seenNames()].filter((each) => each !== name).join(" ")),
   );
 
-/** The attempts in which a hint has shown a move, for a browser without storage. */
+/** The attempts in which the page has shown a move or the gains, for a browser without storage. */
 const helped = new Set();
 const helpedName = (exercise) => `${exercise}!helped`;
 /** What stands for an exercise that was only ever solved in such an attempt. */

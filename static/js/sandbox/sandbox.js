@@ -13,6 +13,8 @@ import { TimeLine } from "./timeline.js";
 
 /** What follows a move is asked for after this long, so that it does not hold up a second move. */
 const LOOK_AHEAD_MS = 120;
+const RETRY_MS = 1_500;
+const MOVES_AT_ONCE = "[data-pick=offer], [data-pick=deed], [data-pick=crash]";
 const ONE_VALUE = { drawing: oneValueOf, menuOf, pointed: pointedInOneValue };
 
 /** The picture of a setup without a bank. That of a small map loads only when it is needed. */
@@ -46,6 +48,9 @@ export class Sandbox extends EventTarget {
       event.preventDefault();
       this.offer("fate", offer.dataset.id, offer);
     });
+    // The second click of a double click would repeat the move, or hit the offer that has taken its place.
+    const dropRepeat = (event) => event.detail > 1 && event.target.closest(MOVES_AT_ONCE) && event.stopPropagation();
+    root.addEventListener("click", dropRepeat, { capture: true });
     this.player = this.stage.player;
     this.player.inTurn = (action) => this.inTurn(action);
     this.menu = new Menu(find("[data-offers]"), (move) => this.make(move));
@@ -268,8 +273,9 @@ export class Sandbox extends EventTarget {
       if (refused) branch.beats.push({ ...branch.beats.pop(), end: "limit", note: refused });
     } catch (error) {
       branch.asked = null;
-      this.player.play(false);
-      this.onProblem(`The next beats could not be loaded: ${error.message}`);
+      if (!branch.hasFailed) this.onProblem(`The next beats have not come: ${error.message}.`);
+      branch.hasFailed = true;
+      setTimeout(() => this.#lookAhead(branch), RETRY_MS);
       return;
     }
     if (branch !== this.branches.current) return;

@@ -1,6 +1,7 @@
 /** A story: a title, and captions and questions on the beats of one branch. A teacher can write all of it. */
 
 import { find } from "../base/dom.js";
+import { readingMs } from "../stage/player.js";
 import { forkOf, pathOf } from "./branches.js";
 import { Editor } from "./editor.js";
 
@@ -29,6 +30,12 @@ export class Telling {
     return Object.keys({ ...this.captions, ...this.questions }).length > 0;
   }
 
+  /** The last beat that the story has words for. The run may go on after it. */
+  get lastBeat() {
+    const told = Object.keys({ ...this.captions, ...this.questions });
+    return Math.min(this.path.length, told.length > 0 ? Math.max(...told) : Infinity);
+  }
+
   get isReadersTurn() {
     const { player } = this.sandbox;
     return TURN.test(player.beats[player.index].caption);
@@ -51,7 +58,7 @@ export class Telling {
     return beats.map((beat, index) => {
       const question = index <= fork && this.questions[index]?.choices.length > 0 ? this.questions[index] : undefined;
       const caption = (index <= fork && this.captions[index]) || beat.caption;
-      return { ...beat, question, caption: question ? `${caption} ${question.ask}` : caption };
+      return { ...beat, question, lasts: readingMs(caption), caption: question ? `${caption} ${question.ask}` : caption };
     });
   }
 

@@ -6,7 +6,7 @@ import { patch } from "../stage/patch.js";
 import { forkOf, pathOf } from "./branches.js";
 
 const FONT = 14;
-const ROW = 34;
+const ROW = 42;
 const TOP = 14;
 const LEFT = 12;
 /** The width of a beat that is no deed. */
@@ -23,7 +23,8 @@ const NODE_DEEDS = {
   unlock: "unlock at",
 };
 
-function deedOf({ move, scene }) {
+/** Between branches, the node that a message was for may be the only difference. */
+function deedOf({ move, scene }, isForked) {
   const [verb, first, second] = move.split(" ");
   if (["pay", "read", "peek"].includes(verb))
     return `${verb === "pay" ? "send" : "read"} ${scene.requests?.at(-1)?.tx ?? ""}`.trim();
@@ -37,7 +38,8 @@ function deedOf({ move, scene }) {
   const kind = second.replace(/^(Tx|Move)(.*)/, (_, __, word) =>
     word === "Prepare" ? "can commit?" : word.toLowerCase(),
   );
-  return verb === "deliver" ? `${kind}→n${first.split("-")[1]}` : `${verb} ${kind}`;
+  const addressed = `${kind}→n${first.split("-")[1]}`;
+  return verb === "deliver" ? addressed : `${verb} ${isForked ? addressed : kind}`;
 }
 
 /** Each branch with its row, the beat at which it leaves an earlier one, and the x of every beat. */
@@ -46,7 +48,9 @@ function layOut(branches, width, isRoomy) {
     const path = pathOf(branch.beats);
     const forks = branches.slice(0, row).map(({ beats }) => forkOf(path, pathOf(beats)));
     const fork = Math.max(0, ...forks);
-    const labels = branch.beats.map((beat) => (beat.move ? (beat.scene.deed ?? deedOf(beat)) : ""));
+    const labels = branch.beats
+      .map((beat) => (beat.move ? (beat.scene.deed ?? deedOf(beat, branches.length > 1)) : ""))
+      .map((label, index) => (index > branch.seen ? label.replace(/^split .*/, "split") : label)); // a story asks where
     const end = branch.seen >= path.length ? (branch.beats.at(-1).end ?? "") : "";
     const tally = branch.beats.at(-1).scene.tally;
     return { branch, row, fork, parent: forks.indexOf(fork), path, labels, end, tally };
@@ -64,7 +68,7 @@ function layOut(branches, width, isRoomy) {
   let beat = BEAT.most;
   while (beat > BEAT.least && rows.some((row) => rightOf(row, beat) > width)) beat -= 2;
   return {
-    rows: rows.map((row) => ({ ...row, y: TOP + 16 * isRoomy + (ROW + 12 * isRoomy) * row.row, xs: xsOf(row, beat) })),
+    rows: rows.map((row) => ({ ...row, y: TOP + 16 * isRoomy + (ROW + 10 * isRoomy) * row.row, xs: xsOf(row, beat) })),
     width: Math.max(width, ...rows.map((row) => rightOf(row, beat))),
   };
 }
@@ -109,10 +113,11 @@ export class TimeLine {
   show(branches, index) {
     Object.assign(this, { branches, index });
     const scale = parseFloat(getComputedStyle(this.root).fontSize) / 15;
-    const isRoomy = branches.all.length > 1 && innerWidth > 820;
+    const isRoomy = branches.all.length === 2 && innerWidth > 820;
     const { rows, width } = layOut(branches.all, Math.floor(this.root.clientWidth / scale), isRoomy);
     this.rows = rows;
     const height = rows.at(-1).y + 26;
+    this.root.parentElement.style.setProperty("--branches", `${rows.length > 1 ? Math.ceil(height * scale) : 0}px`);
     for (const [name, value] of Object.entries({
       viewBox: `0 0 ${round(width)} ${height}`,
       width: Math.floor(width * scale),

@@ -7,10 +7,13 @@ import { attribute, find, findAll, iconAddress, make, show, text } from "../base
 import { shortcutOf } from "../base/keys.js";
 import { count } from "../base/format.js";
 
-/** A beat lasts as long as its sentence takes to read, within these bounds. */
 /** A caption with more letters than this is set smaller, so that the bar keeps its height. */
 const LONG_CAPTION = 150;
+/** Unless a beat says how long it `lasts`, that grows with its sentence, within these bounds. */
 const BEAT_MS = { least: 1_300, most: 3_600, perLetter: 27 };
+
+/** The time to read a sentence that is new to the reader, at 200 words a minute. */
+export const readingMs = (caption) => Math.max(BEAT_MS.least, 300 * caption.split(" ").length);
 
 const millis = ({ ms }) => (ms < 100 ? ms.toFixed(1) : count(ms));
 

@@ -26,7 +26,7 @@ import { timesOf } from "./times.js";
 const VERDICT_HEIGHT = 58;
 const HEADINGS_HEIGHT = 34;
 /** The distance between lanes that the shapes need at their own size. */
-const PITCH = 74;
+const [PITCH, PITCH_WITH_REPORTS] = [74, 80];
 const SCALE = { least: 0.68, leastOnPhone: 0.74, most: 1.25 };
 
 /** A crash is a break in the lane. */
@@ -46,7 +46,7 @@ function lanesOf(scene, room, picks) {
   const { top, bottom, left } = room;
   const pitch = (bottom - top - HEADINGS_HEIGHT - 8) / scene.nodes.length;
   const y = (id) => top + HEADINGS_HEIGHT + (id - 0.5) * pitch;
-  const most = Math.min(SCALE.most, pitch / PITCH);
+  const most = Math.min(SCALE.most, pitch / (scene.events.some(({ vote }) => vote) ? PITCH_WITH_REPORTS : PITCH));
   const times = timesOf(scene, { ...room, most, least: Math.min(most, room.least) });
   const areas = eventAreasOf({ scene, ...times, y });
   const grid = { scene, ...room, ...times, areas, y, pitch, picks, pick: pickerOf(picks) };

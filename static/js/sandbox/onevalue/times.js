@@ -49,7 +49,10 @@ function boundsOf({ kind, node, cause, message, basis }, spans, form) {
     const heading = spans.findLast((span) => span.kind === "want");
     return heading ? [heading.left + HEADING_WIDTH, ...spans.map(({ right, width }) => width && right + GAP)] : [];
   }
-  return cause === undefined ? [] : [spans[cause].right + (isAnswer(message) ? form.answer : form.arrow)];
+  const sent = cause === undefined ? [] : [spans[cause].right + (isAnswer(message) ? form.answer : form.arrow)];
+  // The words below these two marks are wider than the marks.
+  const proposal = kind === "learn" && spans.findLast((span) => span.node === node && span.kind === "propose");
+  return proposal ? [...sent, proposal.right + 3 * GAP] : sent;
 }
 
 function spansOf({ events, nodes, flights, prepares }, form) {
