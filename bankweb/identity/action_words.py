@@ -1,7 +1,7 @@
 """Says in words what an entry of the action log did."""
 
 from collections import defaultdict
-from typing import Final
+from typing import Any, Final
 
 from bankweb.identity.models import Action
 from consensus.protocol.faults import NODE_ACTIONS
@@ -10,7 +10,6 @@ _DEEDS: Final = {
     "sign-in": "signed in",
     "sign-out": "signed out",
     "person": "added {name} as {role}",
-    "person-change": "changed {name}, who is now {role}",
     "person-restored": "brought {name} back, without access",
     "token": "made the token “{name}”",
     "token-revoke": "revoked the token “{name}”",
@@ -69,9 +68,19 @@ def deed_of(action: Action) -> str:
         deed = f"asked to {_REQUESTS[action.command]}"
     elif action.command in NODE_ACTIONS:
         deed = f"used “{action.command}” on n{{node}}"
+    elif action.command == "person-change":
+        deed = _change_of_person(action.arguments)
     else:
         deed = _DEEDS.get(action.command, f"used “{action.command}”")
     return deed.format_map(defaultdict(lambda: "?", action.arguments))
+
+
+def _change_of_person(change: dict[str, Any]) -> str:
+    role = "took away the access of {name}" if change["role"] == "nobody" else "gave {name} the role {role}"
+    if not change.get("new_password"):
+        return role
+    is_role_kept = change.get("former_role") == change["role"]
+    return "gave {name} a new password" if is_role_kept else f"{role}, and set a new password"
 
 
 def remark_on(action: Action) -> str:

@@ -131,11 +131,14 @@ async def change_person(request: HttpRequest, person: int) -> HttpResponse:
 
 
 async def _change(request: HttpRequest, user: Any, role: Role, password: str) -> None:
+    former_role = (await sync_to_async(role_of)(user)).name.lower()
     await sync_to_async(_store)(user, role, password)
     if password and user.pk == request.user.pk:
         await aupdate_session_auth_hash(request, user)
     arguments = {"name": user.username, "role": role.name.lower(), "new_password": bool(password)}
-    await action_log.record(actor_of(request), "person-change", arguments, "ok")
+    await action_log.record(
+        actor_of(request), "person-change", arguments | {"former_role": former_role}, "ok"
+    )
     now = f"is {role.phrase}" if role else "has no access"
     messages.success(request, f"{user.username} {now}{', with a new password' if password else ''}.")
 

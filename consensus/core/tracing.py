@@ -455,6 +455,8 @@ class Tracer:
             fields = {"tx": tx, "s": slot, "outcome": _outcome(not status), "why": reason}
             if statuses := applied.outcomes[i].statuses:
                 fields["bulk"] = statuses.count(Status.COMMITTED)
+            elif opened := applied.outcomes[i].opened:
+                fields["opened"] = len(opened)
             yield "tx.apply", fields
 
 

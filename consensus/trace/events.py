@@ -183,7 +183,7 @@ KINDS: Final[dict[str, Kind]] = {
     "tx.decide": Kind({"n": "int", "tx": "text", "outcome": "text"}, {"why": "text"} | _CONVOY, step=True),
     "tx.apply": Kind(
         {"n": "int", "tx": "text", "s": "int", "outcome": "text"},
-        {"why": "text", "index": "int", "bulk": "int"} | _TRANSFER | _CONVOY,
+        {"why": "text", "index": "int", "bulk": "int", "opened": "int"} | _TRANSFER | _CONVOY,
         step=True,
     ),
     # `tx` is the id of a convoy. Its members have a `tx.lock` too, and a `tx.apply` if this ends them.

@@ -96,6 +96,8 @@ def apply(draft: CopyOnWrite, event: TraceEvent) -> None:
         entry["cl"] = _cluster_of(draft, event)
     if "bulk" in event:
         entry["paid"] = event["bulk"]
+    if "opened" in event:
+        entry["opened"] = event["opened"]
     if event["n"] not in entry["applied"] and len(entry["applied"]) < APPLIED_MAX:
         entry["applied"] = [*entry["applied"], event["n"]]
     if entry["q"] == 0:

@@ -68,6 +68,8 @@ def test_two_followers_die_live_and_the_refusal_goes_with_its_cause(visit: Visit
     key.evaluate("(field, key) => { field.value = key; }", refused_key)  # as if the refusal had been lost
     start_transfer(page, "711", "713")
     expect(page.locator(".toast-warning")).to_contain_text("earlier transfer: It was refused")
+    stage = page.locator("main").bounding_box()
+    assert page.locator(".toast-warning").bounding_box()["y"] >= stage["y"] + stage["height"]
     forget_problems(visitor, "422")
 
 

@@ -44,7 +44,7 @@ def test_admin_changes_a_role_and_a_password_and_finds_that_in_the_log(visit: Vi
     page.get_by_label("New password of cleo").fill("another-9")
     page.get_by_role("button", name="Save cleo").click()
     expect(page.get_by_text("cleo is an operator, with a new password.")).to_be_visible()
-    expect(page.locator(".rows > li").first).to_contain_text("changed cleo, who is now operator")
+    expect(page.locator(".rows > li").first).to_contain_text("gave cleo the role operator")
     assert problems_by_layout(page, axe) == {}
     search = page.get_by_label("Search the actions")
     search.fill("CLEO")

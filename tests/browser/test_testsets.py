@@ -53,8 +53,11 @@ def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str, tmp_path:
     page.get_by_label("Account 1 on n1").fill("7")
     page.get_by_label("Account 31 on n2").fill("30")
     assert serious_violations(page, axe) == []
+    place = page.locator("#all-sets").bounding_box()["x"]
     page.locator("#next-set").focus()
     page.keyboard.press("Enter")
+    expect(page.locator("#next-set")).not_to_contain_text("watch set 1")
+    assert page.locator("#all-sets").bounding_box()["x"] == place
     first_set = page.locator("#set-1")
     expect(first_set).to_contain_text("Your prediction: 2 of 4 right")
     expect(first_set).to_contain_text("(31, 2, 20) did not commit: account 31 had 13, less than 20")

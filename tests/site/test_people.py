@@ -354,7 +354,10 @@ async def test_people_page_adds_a_person_and_changes_role_and_password(site: Sit
     assert ann.check_password("a new one")
     page = (await site.get("/people/", token=None)).text
     assert "a new one" not in page
-    assert "<strong>The owner</strong> changed ann, who is now viewer" in page
+    assert "<strong>The owner</strong> gave ann the role viewer, and set a new password" in page
+    assert "took away the access of ann" in page
+    await site.form(f"/people/{ann.pk}/", role="viewer", password="another new one")
+    assert "gave ann a new password" in (await site.get("/people/", token=None)).text
     bank_token_user = await User.objects.aget(username="local")
     assert (await site.form(f"/people/{bank_token_user.pk}/", role="viewer")).status == 404
 

@@ -65,6 +65,7 @@ export function apply(draft, event) {
   const { s, outcome, why = "" } = event;
   if (!entry.ms) Object.assign(entry, { s, outcome, why, cl: clusterOf(draft, event) });
   if ("bulk" in event) entry.paid = event.bulk;
+  if ("opened" in event) entry.opened = event.opened;
   if (!entry.applied.includes(event.n) && entry.applied.length < APPLIED_MAX) {
     entry.applied = [...entry.applied, event.n];
   }
