@@ -52,7 +52,7 @@ async def on_live_bank(plan: Plan, parameters: Mapping[str, Any]) -> Plan:
     bank, load = topology(), build_options(parameters)
     sizes = {
         "clusters": len(bank.clusters),
-        "nodes": len(bank.clusters[0].members),
+        "nodes": ", ".join(map(str, dict.fromkeys(len(cluster.members) for cluster in bank.clusters))),
         "accounts": bank.accounts,
         "balance": bank.initial_balance,
     }

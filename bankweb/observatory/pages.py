@@ -9,7 +9,7 @@ from django.shortcuts import redirect, render
 from django.urls import reverse
 
 from bankweb.orchestration import processes
-from bankweb.orchestration.bank import topology
+from bankweb.orchestration.bank import no_cluster, topology
 from bankweb.rest.problems import KINDS
 
 
@@ -23,7 +23,7 @@ async def consensus(request: HttpRequest, cluster: int) -> HttpResponse:
     With ``?slot=`` or ``?ballot=``, it redirects to the messages of that slot or ballot instead.
     """
     if "recording" not in request.GET and cluster not in topology().cluster_by_id:
-        raise Http404(f"there is no cluster {cluster}")
+        raise Http404(no_cluster(cluster))
     view = "messages" if request.GET.keys() & {"slot", "ballot", "show"} else "log"
     query = {name: value for name, value in request.GET.items() if name != "show"}
     return redirect(reverse("cluster", query={**query, "view": view, "cluster": cluster}))

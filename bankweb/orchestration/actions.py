@@ -22,7 +22,7 @@ from django.http import HttpRequest
 
 from bankweb.identity import action_log
 from bankweb.orchestration import faults, hosts, processes
-from bankweb.orchestration.bank import topology
+from bankweb.orchestration.bank import no_cluster, no_node, topology
 from bankweb.orchestration.experiments import experiments
 from bankweb.orchestration.faults import FaultyLink
 from bankweb.orchestration.node_connections import Listener, connections
@@ -61,7 +61,7 @@ def scenario_of(request: HttpRequest) -> str:
 async def act_on_node(actor: str, node: NodeId, action: str, scenario: str = "") -> str:
     """Begin or end a fault of a node. Return a sentence that says what happened."""
     if node not in connections().nodes:
-        raise Problem("not_found", f"there is no node {node}")
+        raise Problem("not_found", no_node(node))
     if action not in ACTIONS:
         raise Problem("not_found", f"there is no action {action}; known are {', '.join(ACTIONS)}")
     operation: Callable[[], Awaitable[Any]]
@@ -156,7 +156,7 @@ async def heal_cluster(actor: str, cluster: ClusterId) -> str:
     Each is logged as a separate action, because the action ``heal`` means all faults of the whole bank.
     """
     if cluster not in topology().cluster_by_id:
-        raise Problem("not_found", f"there is no cluster {cluster}")
+        raise Problem("not_found", no_cluster(cluster))
     await processes.refresh()
     for node in topology().cluster_by_id[cluster].members:
         if ending := ENDING.get(state_of(node)):

@@ -44,6 +44,22 @@ def topology() -> Topology:
     return _bank().topology
 
 
+def no_cluster(cluster: int) -> str:
+    """Why this number is not that of a cluster that serves."""
+    heir = topology().heir_of(cluster)
+    return (
+        f"there is no cluster {cluster}"
+        if heir == cluster
+        else f"cluster {cluster} is retired, and cluster {heir} has its place"
+    )
+
+
+def no_node(node: int) -> str:
+    """Why this number is not that of a node that serves."""
+    cluster = topology().cluster_by_node.get(node)
+    return f"node {node} is retired with cluster {cluster.id}" if cluster else f"there is no node {node}"
+
+
 async def look_up(identity: BankIdentity) -> bool:
     """Ask the nodes for the bank's list of clusters. Returns whether :func:`topology` has changed.
 

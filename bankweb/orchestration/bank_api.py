@@ -12,7 +12,7 @@ from msgspec import convert
 
 from bankweb.identity.action_log import actor_of
 from bankweb.orchestration import actions, faults, processes, schemas
-from bankweb.orchestration.bank import topology
+from bankweb.orchestration.bank import no_node, topology
 from bankweb.orchestration.experiments import experiments
 from bankweb.orchestration.forms import directions
 from bankweb.orchestration.node_connections import connections
@@ -120,7 +120,7 @@ class Links(BankView):
         link = read_body(request, schemas.Link)
         for name, node in (("from", link.source), ("to", link.target)):
             if node not in topology().nodes:
-                raise invalid(name, f"there is no node {node}")
+                raise invalid(name, no_node(node))
         if link.source == link.target:
             raise invalid("to", "must differ from `from`")
         links = directions(link.source, link.target, link.fault(), both=link.both)

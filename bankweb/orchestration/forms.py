@@ -4,7 +4,7 @@ from typing import Any
 
 from django import forms
 
-from bankweb.orchestration.bank import topology
+from bankweb.orchestration.bank import no_node, topology
 from bankweb.orchestration.faults import FaultyLink
 from consensus.protocol.faults import LINK_ARGUMENTS, LinkFault
 
@@ -34,7 +34,7 @@ class LinkForm(forms.Form):
         values = super().clean() or self.cleaned_data
         for name in ("source", "target"):
             if name in values and values[name] not in topology().nodes:
-                self.add_error(name, f"There is no node {values[name]}.")
+                self.add_error(name, f"{no_node(values[name]).capitalize()}.")
         if "source" in values and values["source"] == values.get("target"):
             self.add_error("target", "Choose a node other than the source.")
         return values

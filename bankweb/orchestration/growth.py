@@ -74,6 +74,18 @@ def unfinished() -> ClusterId:
     return status.cluster if status else 0
 
 
+def resizing() -> tuple[ClusterId, ClusterId] | None:
+    """The cluster that is being resized, and its heir, as of the last ``processes.refresh``."""
+    status = processes.growth()
+    return status.resizing if status else None
+
+
+def heir_of(cluster: ClusterId) -> ClusterId:
+    """The new cluster that is replacing ``cluster`` in a resizing; 0 if there is none."""
+    resized, heir = resizing() or (0, 0)
+    return heir if resized == cluster else 0
+
+
 async def add_for(request: HttpRequest, size: int = 0) -> ClusterId:
     if is_doubled(key := idempotency_key(header_of(request))):
         raise doubled_problem(key)

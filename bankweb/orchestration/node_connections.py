@@ -14,7 +14,7 @@ from functools import cache
 from typing import Any, Final
 
 from bankweb.orchestration import processes
-from bankweb.orchestration.bank import look_up, topology
+from bankweb.orchestration.bank import look_up, no_node, topology
 from bankweb.orchestration.liveness import CHECK_INTERVAL_S, SILENT_S, WATCHED_SILENT_S, Pulse, UnblockedClock
 from bankweb.rest.problems import Problem, Unanswered
 from bankweb.tasks import start
@@ -249,7 +249,7 @@ class NodeConnections:
         """Send a command to ``node`` and return the body of its answer."""
         view = self.nodes.get(node)
         if view is None:
-            raise Problem("not_found", f"there is no node {node}")
+            raise Problem("not_found", no_node(node))
         connection = view.connection
         if connection is None:
             raise Problem("unavailable", f"node {node} is not connected to the site; is it running?")

@@ -9,7 +9,7 @@ from msgspec.structs import asdict
 
 from bankweb.identity.action_log import actor_of
 from bankweb.orchestration import actions, processes, schemas
-from bankweb.orchestration.bank import topology
+from bankweb.orchestration.bank import no_node, topology
 from bankweb.orchestration.node_connections import CALL_DEADLINE_S, connections
 from bankweb.orchestration.nodes import node_row, node_rows
 from bankweb.rest.cursors import CURSOR, LIMIT, next_url
@@ -33,7 +33,7 @@ EXPORT_PAGE_SIZE: Final = 1_000
 
 def _require_node(node: int) -> None:
     if node not in topology().nodes:
-        raise Problem("not_found", f"there is no node {node}")
+        raise Problem("not_found", no_node(node))
 
 
 class Nodes(BankView):

@@ -20,6 +20,7 @@ from bankweb.redistribution.latency import watch
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.observing import current_load
 from bankweb.redistribution.records import DONE, PLAN, REFUSED
+from bankweb.redistribution.resizing import resizing
 from bankweb.redistribution.service import redistributions
 from bankweb.redistribution.traffic import (
     FEW_MAX,
@@ -185,6 +186,7 @@ async def _answer() -> schemas.TrafficNow:
         own_window=loads().is_own,
         clusters=list(standings),
         adding=growth.progress(),
+        change=resizing().change(),
         sizes=[standing.accounts for standing in standings.values()],
         states=[standing.state for standing in standings.values()],
         epoch=traffic.move_count,

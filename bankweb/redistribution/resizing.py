@@ -11,7 +11,7 @@ from typing import Final
 from bankweb.orchestration import growth, processes
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import connections
-from bankweb.redistribution import clusters, retiring, steering
+from bankweb.redistribution import clusters, retiring, schemas, steering
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.service import redistributions
 from bankweb.rest.problems import Problem
@@ -69,6 +69,20 @@ class Resizing:
                 return self._drain
             await asyncio.sleep(POLL_S)
 
+    def change(self) -> schemas.ClusterChange | None:
+        """What to tell of a resizing or a retirement, as of the last ``processes.refresh``."""
+        retirement = retiring.news().change
+        if (pair := growth.resizing()) is None or (retirement and not retirement.is_over):
+            return retirement
+        cluster, heir = pair
+        if self.obstacle:
+            step = f"That waits, because {self.obstacle}"
+        elif progress := growth.progress():
+            step = f"Its new cluster {heir} is not ready yet: {progress}"
+        else:
+            step = f"Cluster {heir} takes over its accounts, and then its history"
+        return schemas.ClusterChange(cluster, f"Cluster {cluster} is being resized. {step}.", is_over=False)
+
     async def resume(self) -> None:
         if processes.has_supervisor() and (self._task is None or self._task.done()):
             self._task = start(self._carry_on())
@@ -76,7 +90,7 @@ class Resizing:
     async def end(self, cluster: ClusterId) -> None:
         """Stop resizing ``cluster``, if it is being resized. The old and the new cluster stay as they are."""
         await processes.refresh()
-        if heir_of(cluster):
+        if growth.heir_of(cluster):
             await processes.ask_supervisor("end-resize", cluster=cluster)
 
     async def _carry_on(self) -> None:
@@ -104,15 +118,6 @@ class Resizing:
                 await retiring.retire(cluster, heir, self._actor)
             elif standing.state == "active" or standing.accounts:
                 self._drain = await steering.drain(cluster, self._actor, into=heir)
-
-
-def heir_of(cluster: ClusterId) -> ClusterId:
-    """The new cluster that is replacing ``cluster`` in a resizing; 0 if there is none.
-
-    The answer is as of the last call of ``processes.refresh``.
-    """
-    status = processes.growth()
-    return status.resizing[1] if status and status.resizing and status.resizing[0] == cluster else 0
 
 
 @cache

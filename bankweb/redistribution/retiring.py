@@ -4,12 +4,16 @@ The nodes record the progress of a retirement, so the site need not store it.
 """
 
 import asyncio
+import contextlib
+import time
+from functools import cache, partial
 from typing import Final
 
 from django.conf import settings
+from django.template.defaultfilters import pluralize
 from django.urls import reverse
 
-from bankweb.orchestration import processes
+from bankweb.orchestration import growth, processes
 from bankweb.orchestration.actions import run_logged
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.experiments import REDISTRIBUTION, Experiment, experiments
@@ -20,6 +24,7 @@ from bankweb.redistribution.execution import VERIFY_S
 from bankweb.redistribution.outage import outage
 from bankweb.redistribution.service import redistributions
 from bankweb.rest.problems import Problem
+from bankweb.tasks import start
 from consensus.client import retirement
 from consensus.client.admin_client import AdminClient
 from consensus.client.errors import OperatorError
@@ -27,6 +32,29 @@ from consensus.client.exclusive import BankBusyError
 from consensus.protocol.types import ClusterId
 
 POLL_S: Final = 0.2
+END_TOLD_S: Final = 60.0
+
+
+class News:
+    """What the map says of the latest retirement: what it waits for, and for a while that it is over."""
+
+    def __init__(self) -> None:
+        self._change: schemas.ClusterChange | None = None
+        self._told_s = 0.0
+
+    @property
+    def change(self) -> schemas.ClusterChange | None:
+        return self._change if time.monotonic() - self._told_s < END_TOLD_S else None
+
+    def waits(self, cluster: ClusterId, awaited: str) -> None:
+        text = f"Cluster {cluster} is retiring. That ends by itself, but {awaited}."
+        self.tell(schemas.ClusterChange(cluster, text, is_over=False))
+
+    def tell(self, change: schemas.ClusterChange | None) -> None:
+        self._change, self._told_s = change, time.monotonic()
+
+
+news = cache(News)
 
 
 async def retire(cluster: ClusterId, heir: ClusterId, actor: str) -> schemas.Retirement:
@@ -77,12 +105,31 @@ async def _wait_for_end_of_drain(cluster: ClusterId) -> None:
 
 
 async def _retire_on_nodes(cluster: ClusterId, heir: ClusterId) -> None:
+    text = f"Cluster {cluster} is retired into cluster {heir}."
+    if growth.heir_of(cluster) == heir:
+        size = len(topology().listed_by_id[heir].members)
+        nodes = f"{size} node{pluralize(size)}"
+        text = f"The resize is done: cluster {heir}, with {nodes}, has taken the place of cluster {cluster}."
+    end = schemas.ClusterChange(cluster, text, is_over=True)
     try:
         async with AdminClient(topology(), settings.BANK_SECRET) as admin:
-            await retirement.retire_drained(admin, cluster, heir)
-    except (retirement.NotDrainedError, BankBusyError) as error:
-        raise Problem("conflict", str(error)) from error
+            await retirement.retire_drained(admin, cluster, heir, partial(news().waits, cluster))
     except OperatorError as error:
-        raise Problem("unconfirmed", str(error)) from error
+        start(_watch_until(end))
+        is_refused = isinstance(error, retirement.NotDrainedError | BankBusyError)
+        raise Problem("conflict" if is_refused else "unconfirmed", str(error)) from error
     finally:
         await connections().follow_topology()
+    news().tell(end)
+
+
+async def _watch_until(end: schemas.ClusterChange) -> None:
+    """Once the nodes have stored a retirement, they go on with it, also after its request has given up."""
+    await connections().follow_topology()
+    while topology().heir_of(end.cluster) != end.cluster:
+        with contextlib.suppress(OperatorError):
+            async with AdminClient(topology(), settings.BANK_SECRET) as admin:
+                await retirement.until_needless(admin, end.cluster, partial(news().waits, end.cluster))
+            return news().tell(end)
+        await asyncio.sleep(POLL_S)
+    return news().tell(None)

@@ -113,6 +113,7 @@ class _Planner:
                 "table": [],
                 "method": row.method,
                 "names": {str(move[0]): name_of[move[0]] for move in moves if move[0] in name_of},
+                "clusters": list(clusters),
                 "weights": [sample.load(current, len(clusters)).tolist(), self._placement.sizes()],
             }
         )

@@ -15,8 +15,8 @@ from django.dispatch import receiver
 from bankweb.benchmarks.service import benchmarks, places_accounts, placing_accounts
 from bankweb.decisions import carry_out_decision
 from bankweb.identity import action_log
-from bankweb.orchestration import births
-from bankweb.orchestration.bank import topology
+from bankweb.orchestration import births, growth
+from bankweb.orchestration.bank import no_cluster, topology
 from bankweb.redistribution import clusters, records
 from bankweb.redistribution.drains import drains
 from bankweb.redistribution.models import Redistribution
@@ -94,6 +94,8 @@ async def drain(cluster: ClusterId, actor: str, into: ClusterId | None = None) -
     else:
         _require_all_up()
     row, moves = await _planned(DRAIN, cluster, actor, into=into)
+    if into and into == growth.heir_of(cluster):
+        row.options["nodes"] = len(topology().cluster_by_id[into].members)
     _require_another_active(cluster)
     _require_no_replay()
     return await _carry_out(row, moves, {"cluster": cluster})
@@ -121,7 +123,7 @@ def _chosen(
     accounts: Iterable[AccountId], ranges: Iterable[Sequence[AccountId]], to: ClusterId
 ) -> list[tuple[AccountId, AccountId]]:
     if to not in topology().cluster_by_id:
-        raise invalid("to", f"there is no cluster {to}")
+        raise invalid("to", no_cluster(to))
     chosen = _checked("accounts", ((each, each) for each in accounts)) + _checked("ranges", ranges)
     if not chosen:
         raise invalid("accounts", "name at least one account, here or in ranges")
@@ -141,10 +143,7 @@ def _checked(field: str, ranges: Iterable[Sequence[AccountId]]) -> list[tuple[Ac
 
 def _require_cluster(cluster: ClusterId) -> None:
     if cluster not in topology().cluster_by_id:
-        is_retired = cluster in topology().listed_by_id
-        raise Problem(
-            "not_found", f"cluster {cluster} is retired" if is_retired else f"there is no cluster {cluster}"
-        )
+        raise Problem("not_found", no_cluster(cluster))
 
 
 def _require_another_active(cluster: ClusterId) -> None:

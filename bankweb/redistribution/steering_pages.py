@@ -14,19 +14,19 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from django.contrib import messages
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
-from django.template.defaultfilters import capfirst, pluralize
+from django.template.defaultfilters import pluralize
 from django.urls import reverse
 from django.views.decorators.http import require_POST, require_safe
 
 from bankweb.identity.action_log import actor_of
 from bankweb.identity.request_keys import idempotency_key, owner_of
 from bankweb.orchestration import births, faults, growth, processes
-from bankweb.orchestration.bank import topology
+from bankweb.orchestration.bank import no_cluster, topology
 from bankweb.orchestration.nodes import cluster_row
 from bankweb.redistribution import clusters, map_now, records, retiring, steering
 from bankweb.redistribution.forms import MoveForm
 from bankweb.redistribution.models import Redistribution
-from bankweb.redistribution.resizing import heir_of, resizing
+from bankweb.redistribution.resizing import resizing
 from bankweb.redistribution.service import redistributions
 from bankweb.redistribution.traffic import gatherer
 from bankweb.rest.problems import Problem, to_response
@@ -48,11 +48,11 @@ They are odd, because an even number of nodes survives no more failures than one
 
 
 def _form_view(
-    act: Callable[..., Awaitable[Redistribution | str | None]],
+    act: Callable[..., Awaitable[Redistribution | None]],
 ) -> Callable[..., Awaitable[HttpResponse]]:
     """Turn the action ``act`` into a view for a form's POST, which answers with JSON or with a redirect.
 
-    ``act`` returns the redistribution that it has begun, a message to show, or None.
+    ``act`` returns the redistribution that it has begun, or None.
     """
 
     @require_POST
@@ -66,13 +66,10 @@ def _form_view(
                 return to_response(problem)
             messages.error(request, problem.detail)
             return redirect("shards")
-        if isinstance(row, str):
-            if is_from_script:
-                return answer({"redistribution": None, "message": row})
-            messages.success(request, row)
-            return redirect("shards")
         if is_from_script:
             return answer({"redistribution": row.key if row else None})
+        if row is None and (change := resizing().change()):
+            messages.info(request, change.text)
         return redirect(f"{reverse('redistribution', args=[row.key])}?play=1" if row else "shards")
 
     return view
@@ -104,8 +101,12 @@ async def drain(request: HttpRequest, cluster: ClusterId) -> Redistribution:
 
 
 @_form_view
-async def retire(request: HttpRequest, cluster: ClusterId) -> str:
-    return f"{capfirst((await retiring.retire(cluster, _into(request), actor_of(request))).detail)}."
+async def retire(request: HttpRequest, cluster: ClusterId) -> None:
+    try:
+        await retiring.retire(cluster, _into(request), actor_of(request))
+    except Problem as problem:
+        if problem.code != "unconfirmed" or cluster in topology().cluster_by_id:
+            raise  # otherwise it ends by itself, and the map says what it waits for
 
 
 def _into(request: HttpRequest) -> ClusterId:
@@ -115,11 +116,11 @@ def _into(request: HttpRequest) -> ClusterId:
 
 
 @_form_view
-async def resize(request: HttpRequest, cluster: ClusterId) -> Redistribution | str:
+async def resize(request: HttpRequest, cluster: ClusterId) -> Redistribution | None:
     if (size := request.POST.get("nodes")) not in map(str, SIZES):
         raise Problem("invalid", "Choose one of the numbers of nodes.")
-    heir = await resizing().begin(cluster, int(size), actor_of(request))
-    return await resizing().drain() or f"Cluster {heir} takes the place of cluster {cluster}."
+    await resizing().begin(cluster, int(size), actor_of(request))
+    return await resizing().drain()
 
 
 @_form_view
@@ -222,7 +223,7 @@ async def cluster_menu(request: HttpRequest, cluster: ClusterId) -> HttpResponse
     await processes.refresh()
     standings = await clusters.standings()
     if cluster not in standings:
-        raise Http404(f"There is no cluster {cluster}.")
+        raise Http404(no_cluster(cluster))
     standing = standings[cluster]
     active_count = sum(each.state == "active" for each in standings.values())
     command = "drain" if standing.state == "active" else "rejoin"
@@ -236,13 +237,14 @@ async def cluster_menu(request: HttpRequest, cluster: ClusterId) -> HttpResponse
         "others": [id for id, each in standings.items() if each.state == "active" and id != cluster],
         "is_last": standing.state == "active" and active_count == 1,
         "is_below_share": standing.state == "active"
+        and not growth.resizing()
         and standing.accounts < births.last_account() // active_count,
         "busy": redistributions().active,
         "size": len(row.nodes),
         "sizes": [size for size in SIZES if size != len(row.nodes)],
         "no_resizing": growth.why_no_resizing(),
         "usual_size": 5 if len(row.nodes) == 3 else 3,
-        "heir": heir_of(cluster),
+        "heir": growth.heir_of(cluster),
         "obstacle": resizing().obstacle,
         "snippets": post_snippets(request, f"api-cluster-{command}", {}, cluster),
     }

@@ -87,7 +87,9 @@ def render_list(request: HttpRequest, context: dict[str, Any], status: int) -> H
         "shipped": files.shipped(),
         "latest": latest,
         "runs": [run for run in all_runs if run is not latest],
-        "shown_sizes": files.Sizes.at_first(live_topology()),
+        "shown_sizes": None
+        if live_topology().why_first_are_gone()
+        else files.Sizes.at_first(live_topology()),
     }
     return render(request, "testsets.html", {"form": UploadForm(), **listed, **context}, status=status)
 

@@ -8,6 +8,7 @@ import tempfile
 from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
+from typing import Any
 
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
@@ -24,10 +25,12 @@ def to_stderr(text: str) -> None:
     sys.stderr.flush()
 
 
-def sizes_of(topology: Topology) -> dict[str, int]:
-    return {
+def sizes_of(topology: Topology) -> dict[str, Any]:
+    """``nodes`` is the size of the first cluster. If others differ, ``nodes_by_cluster`` has all sizes."""
+    sizes = [len(cluster.members) for cluster in topology.clusters]
+    return ({"nodes_by_cluster": sizes} if len(set(sizes)) > 1 else {}) | {
         "clusters": len(topology.clusters),
-        "nodes": len(topology.clusters[0].members),
+        "nodes": sizes[0],
         "accounts": topology.accounts,
         "balance": topology.initial_balance,
     }

@@ -177,6 +177,8 @@ test("a moved account belongs to its new cluster, and range descriptions count t
   assert.equal(rangeWords(state, clusters[1]), "29 accounts, 1 moved in");
   assert.equal(rangeWords({ clusters, owners: {} }, clusters[2]), "accounts 31–60");
   assert.equal(rangeWords({ owners: { 5: [3, 1], 6: [3, 1] } }, { id: 3, first: 61, last: 60 }), "2 accounts, 2 moved in");
+  const heir = { id: 3, first: 61, last: 60, inherited: [{ id: 1, first: 1, last: 3 }] };
+  assert.equal(rangeWords({ owners: { 1: [3, 1], 2: [3, 1], 3: [2, 1] } }, heir), "2 accounts, 2 moved in");
   const owners = { ...Array(OWNERS_MAX).fill([2, 1]) };
   assert.doesNotMatch(rangeWords({ owners }, clusters[2]), /\d/, "a full table may lack further moves");
 });

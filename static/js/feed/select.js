@@ -210,7 +210,7 @@ export function clusterOf(state, account) {
   return newOwner ?? state.clusters[homeIn(homeRanges(state), account)];
 }
 
-/** How many accounts a cluster has `owned`, `movedIn` and `movedOut`; null if more have moved than the state lists. */
+/** How many accounts a cluster has `owned`, and of these how many have `arrived` by a move; null if more have moved than the state lists. */
 export function holdingsOf(state, cluster) {
   const { id } = cluster;
   const moved = Object.keys(state.owners ?? {});
@@ -223,17 +223,19 @@ export function holdingsOf(state, cluster) {
     if (homeIn(ranges, account) === id) movedOut += !isHere;
     else movedIn += isHere;
   }
-  return { owned: begun - movedOut + movedIn, movedIn, movedOut };
+  const born = homeRanges({ clusters: [{ ...cluster, inherited: [] }], births: state.births });
+  const arrived = moved.filter((account) => state.owners[account][0] === id && homeIn(born, account) !== id).length;
+  return { owned: begun - movedOut + movedIn, arrived };
 }
 
 /** A cluster's range of accounts, or once some have moved, their number: "2,972 accounts, 12 moved in". */
 export function rangeWords(state, cluster) {
   const holdings = holdingsOf(state, cluster);
   if (!holdings) return "accounts redistributed";
-  const { owned, movedIn, movedOut } = holdings;
+  const { owned, arrived } = holdings;
   if (owned === 0) return "no accounts";
   const amount = `${count(owned)} account${owned === 1 ? "" : "s"}`;
-  if (movedOut + movedIn > 0) return `${amount}, ${count(movedIn)} moved in`;
+  if (arrived > 0) return `${amount}, ${count(arrived)} moved in`;
   return owned === cluster.last - cluster.first + 1 ? `accounts ${cluster.first}–${cluster.last}` : amount;
 }
 

@@ -13,8 +13,11 @@ import { Recorded } from "../feed/recorded.js";
 
 const BADGE_UPDATE_MS = 200;
 
-/** A bank loses clusters only when it starts over as a new one. */
-const hasLostClusters = (before, now) => Object.keys(before.clusters).some((cluster) => !(cluster in now.clusters));
+/** A bank loses clusters without an heir only when it starts over as a new one. */
+function hasLostClusters(before, now) {
+  const known = Object.values(now.clusters).flatMap((cluster) => [cluster, ...(cluster.inherited ?? [])]);
+  return Object.values(before.clusters).some(({ id }) => !known.some((cluster) => cluster.id === id));
+}
 
 /**
  * Open the recording of the live run. It supplies older events when the visitor seeks back, and the time bar's marks.
