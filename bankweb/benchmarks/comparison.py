@@ -47,6 +47,8 @@ class Run:
         self.parameters = {"transfer_seed": 0, "bill_pct": 0.0, **self.figures.parameters}
         self.parameters["transfer_seed"] = self.parameters["transfer_seed"] or self.parameters.get("seed", 0)
         self.parameters.pop("dry_run", None)  # a run with a rate was none
+        if sizes := self.parameters.pop("nodes_by_cluster", None):
+            self.parameters["nodes"] = ", ".join(map(str, sizes))
         if self.figures.replayed:
             self.parameters["replay"] = row["parameters"].get("replay")
 

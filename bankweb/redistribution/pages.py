@@ -24,7 +24,7 @@ from bankweb.redistribution.forms import PlanForm, TraceForm, TriggerForm, Uploa
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.observing import current_load
 from bankweb.redistribution.reasons import explain_move, explain_staying
-from bankweb.redistribution.records import DONE, MOVE, PAUSED, PLANNED, PLANNING, RUNNING
+from bankweb.redistribution.records import DONE, DRAIN, MOVE, PAUSED, PLANNED, PLANNING, RUNNING
 from bankweb.redistribution.service import redistributions as service
 from bankweb.redistribution.traffic import are_ambient, gatherer
 from bankweb.redistribution.trigger import trigger
@@ -94,7 +94,8 @@ def _buttons(row: Redistribution | None) -> list[Button]:
     elif row.ended is None:
         shown = COMMANDS_BY_STATUS.get(row.status, ())
     else:
-        shown = ("rollback", "redistribute") if row.moved else ("redistribute",)
+        is_final = "nodes" in row.options or row.drained_cluster in [each.id for each in topology().retired]
+        shown = ("rollback", "redistribute") if row.moved and not is_final else ("redistribute",)
     if row is not None and is_outlived(row):
         del labels["rollback"], labels["apply"]
     return [
@@ -302,6 +303,7 @@ async def _account_context(row: Redistribution, account_text: str) -> dict[str, 
         "stays": None,
         "has_ended": row.ended is not None,
         "why_error": "",
+        "steered": "resize" if "nodes" in row.options else row.purpose in (MOVE, DRAIN) and row.purpose,
         "first_moved": accounts_in_plan[0] if accounts_in_plan else "",
     }
     if not account_text:

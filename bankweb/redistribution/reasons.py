@@ -9,7 +9,6 @@ from collections.abc import Callable
 from itertools import chain
 from typing import Any, Final
 
-from bankweb.orchestration.bank import topology
 from bankweb.redistribution import documents, records
 from bankweb.redistribution.execution import is_outlived
 from bankweb.redistribution.models import Redistribution
@@ -51,7 +50,7 @@ async def explain_move(row: Redistribution, account: AccountId) -> MoveReason:
         window=before.window if before else None,
         partners=await _describe_partners(plan, moves, index),
         from_plan=index < len(plan.get("partners", ())),
-        load_pct=_load_shares(plan, moves, index),
+        load_pct=_load_shares(row, plan, moves, index),
         undoes=row.undoes or None,
         part=batch.number if batch else None,
         phase=(batch.phase or "moving") if batch else None,
@@ -157,25 +156,18 @@ async def _describe_partners(plan: dict[str, Any], moves: list[Move], index: int
     ]
 
 
-def _first_clusters(count: int) -> list[ClusterId]:
-    """The ids of the bank's first ``count`` clusters, which is what an older plan was made for.
-
-    This includes added clusters that have been dropped since, when an admin started the bank over.
-    """
-    present = list(topology().cluster_by_id)
-    dropped = range(max(present) + 1, max(present) + 1 + count - len(present))  # each add takes the next id
-    return [*present[:count], *dropped]
-
-
-def _load_shares(plan: dict[str, Any], moves: list[Move], index: int) -> list[dict[str, Any]] | None:
+def _load_shares(
+    row: Redistribution, plan: dict[str, Any], moves: list[Move], index: int
+) -> list[dict[str, Any]] | None:
     """The percentage of all load on the source and the target cluster, before and after ``moves[index]``.
 
-    Returns None if the plan has no ``weights``, which hold each cluster's load before the first move.
+    The plan's ``weights`` hold each cluster's load before the first move. Older plans name these clusters
+    only in their picture, or not at all. Returns None if the loads or their clusters are not known.
     """
-    if "weights" not in plan:
+    clusters = plan.get("clusters") or (records.unpacked(row.picture) or {}).get("clusters", ())
+    initial_loads = plan["weights"][0] if "weights" in plan else ()
+    if not initial_loads or len(clusters) != len(initial_loads):
         return None
-    initial_loads, _account_counts = plan["weights"]
-    clusters = plan.get("clusters") or _first_clusters(len(initial_loads))
     load_by_cluster = dict(zip(clusters, initial_loads, strict=True))
     total_load = max(1.0, float(sum(load_by_cluster.values())))
     move = moves[index]

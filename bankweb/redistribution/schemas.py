@@ -489,6 +489,12 @@ class Headline(Body):
     ) = UNSET
 
 
+class ClusterChange(Body):
+    cluster: int
+    text: str
+    is_over: bool
+
+
 class TrafficNow(Body):
     ties: Annotated[list[list[int]], about("Random transactions: the accounts, then the cluster of each.")]
     cross_shard_pct: float | None
@@ -501,6 +507,7 @@ class TrafficNow(Body):
     sizes: Annotated[list[int], about("The number of accounts in each cluster.")]
     states: Annotated[list[ClusterState], about("The state of each cluster.")]
     adding: Annotated[str | None, about("What the adding of a cluster is doing, if one is under way.")]
+    change: Annotated[ClusterChange | None, about("A resize or a retirement, until a minute after its end.")]
     epoch: Annotated[int, about("The number of moves since the last reset.")]
     few: Annotated[Document | None, about("The `transfers` since the last load, if few and some `crossing`.")]
     redistribution: Annotated[Redistribution | None, about("The one that is being planned or carried out.")]

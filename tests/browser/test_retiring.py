@@ -27,7 +27,7 @@ def test_a_cluster_is_drained_into_another_and_retired(browser, tmp_path, axe):
         menu.get_by_label("Its heir").select_option("3")
         assert serious_violations(page, axe) == []
         click(menu, "Retire it")
-        expect(page.get_by_text("Cluster 1 is retired into cluster 3, and")).to_be_visible(timeout=WAIT_MS)
+        expect(page.get_by_text("Cluster 1 is retired into cluster 3.")).to_be_visible(timeout=WAIT_MS)
         expect(page.get_by_role("button", name="Cluster 1", exact=True)).to_have_count(0, timeout=WAIT_MS)
         page.reload()
         expect(page.get_by_role("button", name="Cluster 2", exact=True)).to_be_visible(timeout=WAIT_MS)

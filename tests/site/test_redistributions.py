@@ -459,6 +459,7 @@ async def test_api_and_pages_explain_why_an_account_moved(site: Site, leader: Fa
         "moves": moves,
         "table": [],
         "method": "flat",
+        "clusters": [1, 2],
         "weights": [[60, 40], [30, 30]],  # the clusters' loads, then their numbers of accounts
         "partners": [[[40, 6, 2], [12, 4, 1]], [[11, 4, 2]]],  # per move: [partner, transactions, cluster]
     }

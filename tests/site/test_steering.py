@@ -447,16 +447,20 @@ async def test_an_aborted_move_that_cannot_end_names_the_cluster_that_it_waits_f
         assert "cluster 3 is down" in problem["detail"] and problem["redistribution"] == key
 
 
-async def test_the_reasons_of_a_move_outlast_the_clusters_that_starting_over_has_dropped(nodes):
+@pytest.mark.parametrize(
+    ("picture", "shares"), [({"clusters": [1, 3, 4, 6, 7]}, [(1, 40, 30), (7, 5, 15)]), (None, [])]
+)
+async def test_an_older_plan_has_loads_only_if_its_picture_names_their_clusters(nodes, picture, shares):
     from bankweb.redistribution import records
     from bankweb.redistribution.service import new_row
 
     row = new_row({}, "ann")
-    plan = {"moves": [[1, 1, 5, 0, 0, 0, 10]], "table": [], "weights": [[40, 20, 20, 15, 5], [36] * 5]}
+    plan = {"moves": [[1, 1, 7, 0, 0, 0, 10]], "table": [], "weights": [[40, 20, 20, 15, 5], [36] * 5]}
     row.status, row.plan, row.total = "done", records.packed(plan), 1
+    row.picture = picture and records.packed(picture)
     await records.add(row)
     reason = (await nodes.site.get(f"/api/redistributions/{row.key}/moves/1/")).json
-    assert [tuple(share.values()) for share in reason["load_pct"]] == [(1, 40, 30), (5, 5, 15)]
+    assert [tuple(share.values()) for share in reason["load_pct"] or ()] == shares
 
 
 async def test_clusters_and_metrics_answer_while_the_database_fails(nodes, database):

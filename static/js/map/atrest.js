@@ -13,7 +13,8 @@ const SETTLED = ["together", "no_groups", "hubs"];
 const PURPOSE = "Redistribute moves those who pay each other into one cluster.";
 
 /** The active clusters that own less than half of their share, by the body of /api/map/now/. */
-export function clustersToFill({ clusters, sizes, states }) {
+export function clustersToFill({ clusters, sizes, states, change }) {
+  if (change && !change.is_over) return [];
   const share = sizes.reduce((sum, size) => sum + size, 0) / states.filter((state) => state === "active").length;
   return clusters.filter((_, index) => states[index] === "active" && sizes[index] < share / 2);
 }
@@ -30,12 +31,14 @@ export function hasNothingToGain(content) {
 
 /** What there is to say of the clusters, before the traffic; "" if nothing. */
 function clustersCaption({ now, drained = [], down = [] }) {
+  if (now.change && !now.change.is_over) return now.change.text;
   if (now.adding) return `A cluster is being added: ${now.adding}.`;
   const missed = down.filter((cluster) => !drained.includes(cluster));
   if (missed.length === 1) return `Cluster ${missed[0]} has no majority, so its accounts can neither pay nor be paid.`;
   if (missed.length > 1)
     return `Clusters ${missed.join(", ")} have no majority, so their accounts can neither pay nor be paid.`;
   if (down.length > 0) return `Cluster ${down[0]} is down. It is drained, so no account is affected.`;
+  if (now.change) return now.change.text;
   const [needy] = clustersToFill(now);
   if (!needy) return "";
   const size = now.sizes[now.clusters.indexOf(needy)];

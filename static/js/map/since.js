@@ -24,9 +24,13 @@ export function whatBecameOf({ picture, run, batches }, now, head) {
   const hasGrown = now.sizes.reduce((sum, size) => sum + size, 0) > picture.accounts;
   const hasMoved = ![...then.keys()].every(stays) || !(hasGrown || picture.clusters.every(hasSize));
   const since = hasMoved ? "moved" : hasGrown ? "opened" : "";
-  if (run.status === "planned") return { since, isMovable: picture.order.every(stays) };
+  // An undone drain lets its own cluster rejoin.
+  const stateOf = (cluster) => now.states[now.clusters.indexOf(cluster)];
+  const takes = (cluster) => stateOf(cluster) === "active" || (stateOf(cluster) && run.purpose === "drain");
+  if (run.status === "planned") return { since, isMovable: picture.order.every((dot) => stays(dot) && takes(picture.targets[dot])) };
   const isSampled = picture.dots.length < picture.accounts;
-  return { since, isMovable: run.progress.moved > 0 && (isSampled || flipped.some(({ dots }) => dots.some(stays))) };
+  const canReturn = ({ from, dots }) => takes(from) && (isSampled || dots.some(stays));
+  return { since, isMovable: !run.options?.nodes && flipped.some(canReturn) };
 }
 
 /**

@@ -10,6 +10,7 @@
  * @property {number} [polledAt] when `now` came, on the browser's clock
  * @property {number[]} [drained] the clusters that are drained now; `down` are those without a majority
  * @property {{cluster: number, leader: number}[]} [failovers] see `failoversIn` (since.js)
+ * @property {{cluster: number, text: string} | null} [change] the resize or retirement that is under way, or just over
  * @property {boolean} [isOld] it is told in the past
  * @property {"" | "moved" | "opened" | "reset"} [since] what has become of its accounts (since.js)
  * @property {boolean} [isMovable] it can be applied, or undone
@@ -118,12 +119,16 @@ function groupsCaption({ picture }, tense) {
   return `Sorted by who ${tense("pays whom, the accounts form", "paid whom, the accounts formed")} ${groups}. ${where}`;
 }
 
+/** The cluster that gets all accounts of a drain. If the drain is part of a resize, with its size. */
+const heirOf = ({ options: { into, nodes } }) => `cluster ${into}${nodes ? `, which has ${nodes} node${nodes === 1 ? "" : "s"}` : ""}`;
+
 function planCaption({ picture, run }, tense) {
   const { total } = run.progress;
   const willMove = `${accounts(total)} ${tense("will", total === 1 ? "was to" : "were to")}`;
   // A few accounts stand on no ring, and many routes get no arrows.
   const hasArrows = picture.verdict !== "few" && flowsBetween(picture.owners, picture.targets).length <= FLOWS_MAX;
   const waiting = `${willMove} move${hasArrows ? ", from the outer rings along the arrows" : ""}.`;
+  if (run.options?.into) return `${run.options.nodes ? `Cluster ${run.cluster} ${tense("is being", "was being")} resized: its ` : ""}${willMove} move to ${heirOf(run)}.`;
   if (isSteered(run)) {
     const from = `${run.purpose === "drain" ? "leave" : "move to"} cluster ${run.cluster}`;
     // Without traffic of its own, it is drawn with groups that it was not planned for.
@@ -168,7 +173,7 @@ function stayingSentence({ options, progress }) {
   return staying ? ` The other ${count(staying)} of the plan's ${count(staying + progress.total)} stayed.` : "";
 }
 
-function resultCaption({ picture, run, batches, drained = [], since }, tense) {
+function resultCaption({ picture, run, batches, drained = [], since, change: clusterChange }, tense) {
   const { moved, total } = run.progress;
   if (run.status === "refused") return refusalCaption(run);
   if (run.status === "failed" || !run.started) return sentence(run.reason ?? `it has ${run.status}`);
@@ -176,6 +181,8 @@ function resultCaption({ picture, run, batches, drained = [], since }, tense) {
   const change = isMeasured ? `: ${unbroken(`${percent(run.before.cross_shard_pct)} → ${percent(run.observed.cross_shard_pct)}`)} across clusters.` : ".";
   if (moved < total) return `${run.status === "aborted" ? "Stopped after" : "The bank could move"} ${count(moved)} of ${accounts(total)}${change}`;
   if (run.origin === "rollback") return `${accounts(moved)} went back${change}${stayingSentence(run)}`;
+  if (run.purpose === "drain" && run.cluster === clusterChange?.cluster) return clusterChange.text;
+  if (run.options?.nodes) return `In its resize, cluster ${run.cluster} handed ${accounts(moved)} over to ${heirOf(run)}.`;
   if (run.purpose === "drain") return `Cluster ${run.cluster} ${drained.includes(run.cluster) && !since ? "is drained" : `handed over ${accounts(moved)}`}${change}`;
   if (isSteered(run)) return `${accounts(moved)} moved to cluster ${run.cluster}${change}${run.purpose === "move" && !since ? ` Automatic mode may move ${moved === 1 ? "it" : "them"} again.` : ""}`;
   if (isForBalance(run)) return `${accounts(moved)} moved to even out the load${change}`;

@@ -164,9 +164,10 @@ export class LiveMap extends EventTarget {
     if (isFirst || stepOf(content.run) !== stepOf(before)) this.dispatchEvent(new Event("step"));
   }
 
-  #clustersOf({ clusters, states }) {
+  #clustersOf({ clusters, states, change }) {
     const { head } = this.store;
     return {
+      change,
       drained: clusters.filter((_, index) => states[index] === "drained"),
       down: clusters.filter((cluster) => cluster in head.clusters && !hasMajority(head, cluster)),
     };
@@ -419,12 +420,11 @@ export class LiveMap extends EventTarget {
   /** Returns the id of the redistribution that the form has begun, if any. */
   async #send(form, address) {
     try {
-      const { redistribution, message } = await fetchJson(address, {
+      const { redistribution } = await fetchJson(address, {
         method: "POST",
         body: new FormData(form),
         headers: { accept: "application/json" },
       });
-      if (message) toast(message, "info", { isLasting: true });
       await this.#polling;
       this.store.resume();
       return redistribution;
@@ -436,7 +436,7 @@ export class LiveMap extends EventTarget {
 
   async #save() {
     const { save } = await import("bank/stage/save.js");
-    const content = { ...this.content, now: null, down: [], since: "", isOld: false, isMovable: false };
+    const content = { ...this.content, now: null, down: [], change: null, since: "", isOld: false, isMovable: false };
     await save(this.root, [{ caption: "Redistribution", content }], "../map/savedmap.js", ["map"]);
   }
 }
