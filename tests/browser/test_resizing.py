@@ -22,7 +22,8 @@ RECORD_WHAT_IS_TOLD = """() => {
   window.told = [];
   setInterval(() => {
     const parts = document.querySelectorAll("[data-caption], [data-offers] button, [data-command=rollback]");
-    for (const part of parts) if (part.checkVisibility() && !told.includes(part.innerText)) told.push(part.innerText);
+    for (const part of parts)
+      if (part.checkVisibility() && !told.includes(part.innerText)) told.push(part.innerText);
   }, 20);
 }"""
 

@@ -325,3 +325,16 @@ async def test_compare_leads_to_the_last_run_that_can_be_compared(site: Site) ->
         link = re.search(r'href="([^"]*)">Compare<', page)
         links.append(link and [int(run) - row.pk for run in re.findall(r"run=(\d+)", link[1])])
     assert links == [[0], [0], None, [-3, 0]]
+
+
+def test_a_comparison_has_the_size_of_every_cluster() -> None:
+    from bankweb.benchmarks.comparison import Run, setting_rows
+    from consensus.supervisor.temporary_bank import sizes_of
+
+    def run_on(*sizes: int) -> Run:
+        clusters = [SimpleNamespace(members=range(size)) for size in sizes]
+        bank = SimpleNamespace(clusters=clusters, accounts=9, initial_balance=1)
+        return Run(make_run(1, 1.0, **sizes_of(bank)))
+
+    rows = dict(setting_rows([run_on(3, 5, 5), run_on(5, 5, 7), run_on(3, 3, 3)]))
+    assert rows[LABELS["nodes"]] == ["3, 5, 5", "5, 5, 7", "3"]
