@@ -81,9 +81,9 @@ def test_every_link_works_on_a_bank_without_its_first_clusters(browser, tmp_path
         waiting, seen, count_by_kind = {*PATH_BY_PAGE.values(), "/accounts/1/"}, set(), Counter()
         while waiting:
             seen.add(path := waiting.pop())
-            kind = re.sub(r"[0-9a-f-]{8,}|\d+", "N", path)
+            kind = re.sub(r"=[^&]*|[0-9a-f-]{8,}|\d+", "", path)
             count_by_kind[kind] += 1
-            if count_by_kind[kind] <= 4 and not path.startswith(("/manual/", "/admin/", "/static/")):
+            if count_by_kind[kind] <= 4 and not path.startswith(("/manual/", "/admin/", "/sign-in/")):
                 answer = request.get(path)
                 assert answer.ok, (path, answer.status, answer.text()[:300])
                 if "html" in answer.headers.get("content-type", ""):

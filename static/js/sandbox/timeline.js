@@ -116,7 +116,7 @@ export class TimeLine {
     const isRoomy = branches.all.length === 2 && innerWidth > 820;
     const { rows, width } = layOut(branches.all, Math.floor(this.root.clientWidth / scale), isRoomy);
     this.rows = rows;
-    const height = rows.at(-1).y + 26;
+    const height = rows.at(-1).y + 29;
     this.root.parentElement.style.setProperty("--branches", `${rows.length > 1 ? Math.ceil(height * scale) : 0}px`);
     for (const [name, value] of Object.entries({
       viewBox: `0 0 ${round(width)} ${height}`,
