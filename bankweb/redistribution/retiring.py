@@ -111,6 +111,7 @@ async def _retire_on_nodes(cluster: ClusterId, heir: ClusterId) -> None:
         nodes = f"{size} node{pluralize(size)}"
         text = f"The resize is done: cluster {heir}, with {nodes}, has taken the place of cluster {cluster}."
     end = schemas.ClusterChange(cluster, text, is_over=True)
+    news().tell(None)
     try:
         async with AdminClient(topology(), settings.BANK_SECRET) as admin:
             await retirement.retire_drained(admin, cluster, heir, partial(news().waits, cluster))
