@@ -24,7 +24,7 @@ def test_a_double_click_opens_once_and_an_open_map_grows(browser, tmp_path, axe)
         assert api_get(visitor, "/api/accounts/count/") == {"count": 33}
         assert serious_violations(page, axe) == []
 
-        expect(visitor.open_live_page().locator("main")).to_contain_text("30 accounts were opened")
+        expect(visitor.open_live_page("/?view=events").get_by_text("30 accounts were opened")).to_be_visible()
 
         page = visitor.open_live_page("/shards/")
         expect(page.get_by_label("Map of 33 accounts")).to_be_visible()

@@ -28,7 +28,7 @@ export async function ask(url, options = {}) {
     if (cause.name !== "TypeError") throw cause;
     throw new Error(options.method === "POST" ? `The site cannot be reached. ${MAY_BE_DONE}` : "the site cannot be reached; try again", { cause });
   });
-  const isSentToSignIn = response.redirected && new URL(response.url).pathname.endsWith("/sign-in/");
+  const isSentToSignIn = response.redirected && new URL(response.url).pathname === sitePath("sign-in/");
   if (isProxysSignIn(response) || isSentToSignIn || response.status === 401) throw new Error("you are signed out; reload the page to sign in");
   return response;
 }

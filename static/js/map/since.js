@@ -27,7 +27,8 @@ export function whatBecameOf({ picture, run, batches }, now, head) {
   // An undone drain lets its own cluster rejoin.
   const stateOf = (cluster) => now.states[now.clusters.indexOf(cluster)];
   const takes = (cluster) => stateOf(cluster) === "active" || (stateOf(cluster) && run.purpose === "drain");
-  if (run.status === "planned") return { since, isMovable: picture.order.every((dot) => stays(dot) && takes(picture.targets[dot])) };
+  if (run.status === "planned")
+    return { since, isMovable: picture.order.every((dot) => stays(dot) && takes(picture.targets[dot])) };
   const isSampled = picture.dots.length < picture.accounts;
   const canReturn = ({ from, dots }) => takes(from) && (isSampled || dots.some(stays));
   return { since, isMovable: !run.options?.nodes && flipped.some(canReturn) };

@@ -164,8 +164,7 @@ export class ExerciseBanner {
     const { name, allowed, homework, goal } = this.exercise;
     if (this.#standingOf(goal.length - 1) === "lapsed")
       return ["", "The goal no longer holds. You reached it earlier, which counts."];
-    if (this.isSolved && wasHelped(name))
-      return ["solved", "Solved with help. Start again to solve it yourself."];
+    if (this.isSolved && wasHelped(name)) return ["solved", "Solved with help. Start again to solve it yourself."];
     if (this.isSolved) return ["solved", homework ? "Solved. Copy your answer, and hand that link in." : "Solved."];
     if (obstacle) return ["lost", `Out of reach: ${obstacle}. Go back.`];
     if (this.reached === undefined) return ["", "This beat is part of the exercise’s setup."];

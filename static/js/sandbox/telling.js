@@ -58,7 +58,12 @@ export class Telling {
     return beats.map((beat, index) => {
       const question = index <= fork && this.questions[index]?.choices.length > 0 ? this.questions[index] : undefined;
       const caption = (index <= fork && this.captions[index]) || beat.caption;
-      return { ...beat, question, lasts: readingMs(caption), caption: question ? `${caption} ${question.ask}` : caption };
+      return {
+        ...beat,
+        question,
+        lasts: readingMs(caption),
+        caption: question ? `${caption} ${question.ask}` : caption,
+      };
     });
   }
 

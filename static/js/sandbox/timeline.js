@@ -24,6 +24,14 @@ const NODE_DEEDS = {
 };
 
 /** Between branches, the node that a message was for may be the only difference. */
+function fateOf([verb, link, message], isForked) {
+  const kind = message.replace(/^(Tx|Move)(.*)/, (_, __, word) =>
+    word === "Prepare" ? "can commit?" : word.toLowerCase(),
+  );
+  const addressed = `${kind}→n${link.split("-")[1]}`;
+  return verb === "deliver" ? addressed : `${verb} ${isForked ? addressed : kind}`;
+}
+
 function deedOf({ move, scene }, isForked) {
   const [verb, first, second] = move.split(" ");
   if (["pay", "read", "peek"].includes(verb))
@@ -34,12 +42,7 @@ function deedOf({ move, scene }, isForked) {
   if (homes.size > 1) return `${verb} clusters ${[...homes].join("–")}`;
   if (verb === "move" || isLink) return `${verb} ${first.replace("-", "–")}`;
   if (/^\d+$/.test(first)) return `${NODE_DEEDS[verb] ?? verb} n${first}`;
-  if (!/^\d+-\d+$/.test(first)) return move;
-  const kind = second.replace(/^(Tx|Move)(.*)/, (_, __, word) =>
-    word === "Prepare" ? "can commit?" : word.toLowerCase(),
-  );
-  const addressed = `${kind}→n${first.split("-")[1]}`;
-  return verb === "deliver" ? addressed : `${verb} ${isForked ? addressed : kind}`;
+  return /^\d+-\d+$/.test(first) ? fateOf([verb, first, second], isForked) : move;
 }
 
 /** Each branch with its row, the beat at which it leaves an earlier one, and the x of every beat. */

@@ -36,7 +36,8 @@ export function startErrors() {
     const effect = response.status < 500 ? "Nothing was changed by this click." : adviceAfter(event);
     if (isProxysSignIn(response.raw)) {
       // A live page has a notice for it.
-      if (isFromUser(event) || !document.body.dataset.live) toast("You are signed out. Reload the page to sign in.", "bad");
+      if (isFromUser(event) || !document.body.dataset.live)
+        toast("You are signed out. Reload the page to sign in.", "bad");
     } else if (!isErrorStatus(response.status)) failedUpdate?.remove();
     else if (!hx.redirect) report(event, causeIn(response, text), effect);
   });
