@@ -7,7 +7,6 @@ import re
 from typing import Any, Final, NamedTuple
 
 from django.http import HttpRequest
-from drf_spectacular.types import OpenApiTypes
 from drf_spectacular.utils import OpenApiParameter
 
 from bankweb.rest.problems import Problem, brief, invalid
@@ -45,43 +44,24 @@ class Param(NamedTuple):
         return TEXT_MAX if self.most == INT64_MAX else self.most
 
     def documented(self) -> OpenApiParameter:
-        if self.kind == "list":
-            array_schema = {
-                "type": "array",
-                "items": {"type": "string", "enum": list(self.choices)},
-                "minItems": 1,
-            }
-            return OpenApiParameter(
-                self.name, array_schema, description=self.text, style="form", explode=False
-            )
-        schema: Any
-        if self.kind == "ints":
-            items = {"type": "integer", "minimum": self.least, "maximum": self.most}
-            schema = {"type": "array", "items": items, "minItems": 1, "maxItems": INTS_MAX}
-            return OpenApiParameter(
-                self.name,
-                schema,
-                required=self.is_required,
-                description=self.text,
-                style="form",
-                explode=False,
-            )
-        if self.kind == "texts":
-            schema = {"type": "array", "items": {"type": "string", "maxLength": self._length_max}}
-            return OpenApiParameter(self.name, schema, description=self.text, style="form", explode=True)
-        if self.kind == "int":
-            schema = {"type": "integer", "minimum": self.least, "maximum": self.most}
-        elif self.kind == "str" and not self.choices:
-            schema = {"type": "string", "maxLength": self._length_max}
+        integer = {"type": "integer", "minimum": self.least, "maximum": self.most}
+        text: dict[str, Any] = {"type": "string"}
+        text |= {"enum": list(self.choices)} if self.choices else {"maxLength": self._length_max}
+        schemas: dict[str, dict[str, Any]] = {
+            "int": integer,
+            "bool": {"type": "boolean"},
+            "str": text,
+            "ints": {"type": "array", "items": integer, "minItems": 1, "maxItems": INTS_MAX},
+            "list": {"type": "array", "items": text, "minItems": 1},
+            "texts": {"type": "array", "items": text},
+        }
+        schema = schemas[self.kind]
+        if schema["type"] == "array":
+            details: dict[str, Any] = {"style": "form", "explode": self.kind == "texts"}
         else:
-            schema = {"bool": OpenApiTypes.BOOL, "str": OpenApiTypes.STR}[self.kind]
+            details = {"default": self.default}
         return OpenApiParameter(
-            self.name,
-            schema,
-            required=self.is_required,
-            description=self.text,
-            default=self.default,
-            enum=self.choices or None,
+            self.name, schema, required=self.is_required, description=self.text, **details
         )
 
     def read(self, text: str) -> Any:
