@@ -77,7 +77,9 @@ class Transactions(BankView):
         To make a read at the level `ryw` (read your writes) see this transaction, send the response's
         `Session-Position` header with that read.
         """
-        must_trace, key = read_query(request, TRACE)["trace"], await requests.key_of(request)
+        is_from_page = "HTTP_AUTHORIZATION" not in request.META  # the API's page offers to play it
+        must_trace = read_query(request, TRACE)["trace"] or is_from_page
+        key = await requests.key_of(request)
         [record] = await requests.read_records(request, "rest", key)
         return await send_one(request, record, key, must_trace=must_trace)
 

@@ -34,7 +34,8 @@ def api_get(visitor: Visitor, path: str) -> Any:
 
 def api_post(visitor: Visitor, path: str, **body: Any) -> Any:
     """POST ``body`` to a path of the REST API, and return the JSON response."""
-    response = visitor.context.request.post(path, headers=auth_headers(visitor), data=body)
+    query = {"trace": "true"} if path == "/api/transactions/" else {}  # so that pages can play it
+    response = visitor.context.request.post(path, params=query, headers=auth_headers(visitor), data=body)
     assert response.ok, response.text()
     return response.json()
 

@@ -96,7 +96,7 @@ async def site(
     from bankweb.ledger.background import ambient, spared
     from bankweb.ledger.files import bulks
     from bankweb.ledger.lookup import steps
-    from bankweb.ledger.paying import lost_keys, resolver
+    from bankweb.ledger.paying import lost_keys, resolver, sending
     from bankweb.ledger.storage import unstored
     from bankweb.observatory import live
     from bankweb.orchestration import experiments, faults, node_connections, processes
@@ -117,6 +117,7 @@ async def site(
     live.forget()
     processes.forget()
     monkeypatch.setattr(gateway, "client_factory", lambda: bank)
+    monkeypatch.setattr(sending, "_allowance", sending.Allowance())
     monkeypatch.setattr("consensus.client.history_page.Page.read", read_one_commit)
     # Without the fixture ``workers``, a test plays the nodes itself, so no cluster counts as down.
     monkeypatch.setattr("bankweb.redistribution.outage.cluster_rows", list)

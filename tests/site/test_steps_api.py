@@ -145,12 +145,16 @@ async def test_tracing_of_rest_calls_is_rate_limited(site: Site, bank: FakeBank)
     )
 
 
-async def test_a_call_that_asks_is_traced_beyond_the_limit(site: Site, bank: FakeBank, monkeypatch) -> None:
+async def test_a_call_that_asks_is_traced_beyond_the_limit(site, bank, monkeypatch, settings) -> None:
     monkeypatch.setattr(Allowance, "should_trace", lambda *_: False)
     transfer = {"sender": 1, "receiver": 33, "amount": 3}
     untraced = (await site.post("/api/transactions/", transfer)).json["id"]
     await site.post("/api/transactions/?trace=true", transfer)
-    assert bank.keep_flags == [False, True]
+    await site.sign_in()
+    await site.get("/reset/", token=None)  # sets the CSRF cookie
+    csrf = {"x-csrftoken": site.cookies[settings.CSRF_COOKIE_NAME]}
+    await site.post("/api/transactions/", transfer, headers=csrf, token=None)  # as the API's page does
+    assert bank.keep_flags == [False, True, True]
     assert "?trace=true" in (await site.get(f"/api/transactions/{untraced}/steps/")).json["why_untraced"]
     assert "?trace=true" in (await site.get(f"/transactions/{untraced}/")).text
 
