@@ -106,7 +106,7 @@ def mtkahypar_km1(graph: Hypergraph, k: int, epsilon: float, *, by_load: bool) -
                 [python, "-m", "consensus.redistribution.partitioner.mtkahypar_engine", *arguments],
                 check=True, cwd=ROOT, stdout=subprocess.DEVNULL, timeout=ENGINE_TIMEOUT_S,
             )  # fmt: skip
-            km1, _ = costs(graph, hmetis.read_partition(partition_path, graph.vertices, k), k)
+            km1, _ = costs(graph, hmetis.read_partition(partition_path, graph.vertices, k))
             km1_values.append(km1)
     return km1_values
 

@@ -114,7 +114,7 @@ class _Progress:
 
 def _print_result(graph: Hypergraph, block_by_vertex: Ids, options: dict[str, Any], seconds: float) -> int:
     k = options["k"]
-    km1, cut = costs(graph, block_by_vertex, k)
+    km1, cut = costs(graph, block_by_vertex)
     # Each vertex has two weights: a count of 1, and its weight from the file. Only the second is balanced.
     _, imbalance = imbalances(graph, block_by_vertex, k)
     vertex_counts, sizes = block_weights(graph, block_by_vertex, k).T.tolist()

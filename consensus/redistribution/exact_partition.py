@@ -14,13 +14,11 @@ from typing import Any, Final
 
 import numpy as np
 
-from consensus.redistribution.partitioner.compiled import Flags, Ids, Ints, seed_state
-from consensus.redistribution.partitioner.division import FLAT
+from consensus.redistribution.partitioner.compiled import Ids
 from consensus.redistribution.partitioner.gains import make_terms, to_graph_arrays
-from consensus.redistribution.partitioner.hypergraph import ACCOUNTS, Hypergraph, build, limits
+from consensus.redistribution.partitioner.hypergraph import ACCOUNTS, build, limits
 from consensus.redistribution.partitioner.order import greedy
-from consensus.redistribution.partitioner.portfolio import QUICK, partition, stay_rewards
-from consensus.redistribution.partitioner.refine import refine
+from consensus.redistribution.partitioner.portfolio import QUICK, partition
 from consensus.redistribution.partitioner.request import Request, sample_of, serve
 from consensus.redistribution.partitioner.traffic import Sample
 
@@ -70,31 +68,15 @@ def _find_moves(sample: Sample, current_blocks: Ids, k: int, seed: int) -> list[
     # more than the mean.
     mean_rounded_up = -(-block_sizes.sum() // k)
     limit[ACCOUNTS] = max(limit[ACCOUNTS], block_sizes.max(), mean_rounded_up + 1)
-    target_blocks = _best_placement(graph, home_blocks, locked, limit, k, seed)
+    target_blocks = partition(
+        graph, k, limit, seed, current=home_blocks, price=MOVE_PRICE, locked=locked, effort=QUICK
+    ).part
     # Order the moves, best first. The first three columns of a row are (vertex, from block, to block).
     ordered_moves = greedy(to_graph_arrays(graph), make_terms(limit, k), home_blocks, target_blocks, k)
     return [
         [int(active_accounts[vertex]), source, block]
         for vertex, source, block in ordered_moves[:, :3].tolist()
     ]
-
-
-def _best_placement(
-    graph: Hypergraph, home_blocks: Ids, locked: Flags, limit: Ints, k: int, seed: int
-) -> Ids:
-    result = partition(
-        graph, k, limit, seed, current=home_blocks, price=MOVE_PRICE, locked=locked, effort=QUICK
-    )  # fmt: skip
-    if result.method == FLAT:
-        return result.part
-    # The partitioner tries several methods, but only FLAT includes MOVE_PRICE in the cost that it minimises.
-    # Refine the result of any other method with that price, so that an account moves only if that pays off.
-    reward_for_staying = stay_rewards(graph, home_blocks, k, MOVE_PRICE)
-    constraints = make_terms(limit, k, pull=reward_for_staying, locked=locked)
-    refined_blocks, _gain, _overload = refine(
-        to_graph_arrays(graph), result.part, k, constraints, seed_state(seed)
-    )
-    return refined_blocks
 
 
 if __name__ == "__main__":

@@ -15,7 +15,7 @@ from typing import Final
 import numpy as np
 import numpy.typing as npt
 
-from consensus.redistribution.partitioner.nets import Gains, Nets
+from consensus.redistribution.partitioner.nets import Gains, Nets, sums
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
 
 type Mask = npt.NDArray[np.bool_]
@@ -34,7 +34,7 @@ class _Blocks:
         self.part, self.is_open = current.copy(), is_open
         self._nets = Nets.of(sample)
         self.weights = np.column_stack((np.ones(sample.vertices, np.int64), sample.uses() + sample.reads))
-        self.used = _sums(current, self.weights, len(is_open))
+        self.used = sums(current, self.weights, len(is_open))
         self.mean = self.used.sum(axis=0) / is_open.sum()
         accounts, load = self.mean
         # The loads of thin traffic differ by chance, by about the root of their mean.
@@ -46,10 +46,6 @@ class _Blocks:
         homes = np.zeros(nets.vertices, dtype=np.int64)
         homes[pieces] = self.part
         return Gains(nets, homes, np.zeros((nets.vertices, len(self.is_open)), dtype=np.int64))
-
-
-def _sums(index: Ints | Ids, weights: Ints, size: int) -> Ints:
-    return np.column_stack([np.bincount(index, column, size) for column in weights.T]).astype(np.int64)
 
 
 def _pieces(groups: Ints, current: Ids, size_max: float) -> Ints:
@@ -85,7 +81,7 @@ def drained(sample: Sample, groups: Ints, current: Ids, source: int, is_open: Ma
 
 def _place(blocks: _Blocks, pieces: Ints, leaving: Ints) -> None:
     """Move the pieces ``leaving`` to open blocks, except those of several accounts that fit nowhere."""
-    gains, weights = blocks.gains(pieces), _sums(pieces, blocks.weights, 0)
+    gains, weights = blocks.gains(pieces), sums(pieces, blocks.weights, int(pieces.max()) + 1)
     for piece in leaving[np.lexsort(weights[leaving].T)[::-1]].tolist():
         has_room = (blocks.used + weights[piece] <= blocks.limit) & blocks.is_open[:, None]
         if weights[piece, 0] == 1 or has_room[:, 0].any():
@@ -136,7 +132,7 @@ class _Filling:
         self._gains = blocks.gains(self.pieces)
         self.homes = self._gains.part
         homes = np.array(self.homes)
-        self._weights = _sums(self.pieces, blocks.weights, len(homes))
+        self._weights = sums(self.pieces, blocks.weights, len(homes))
         self._sizes, self._loads = self._weights.T.tolist()
         self._block_sizes, self._block_loads = blocks.used.T.tolist()
         self._may_move = blocks.is_open[homes] & (homes != target)

@@ -50,7 +50,7 @@ def test_json_matches_output_file_and_same_seed_repeats_result(
     graph = hmetis.read(graph_file)
     part = hmetis.read_partition(output_file, graph.vertices, 3)
     first_document = documents[0]
-    assert (first_document["km1"], first_document["cut"]) == costs(graph, part, 3)
+    assert (first_document["km1"], first_document["cut"]) == costs(graph, part)
     assert first_document["sizes"] == np.bincount(part, minlength=3).tolist()
     assert first_document["imbalance"] <= 0.03
     assert {key: first_document[key] for key in ("km1", "sizes")} == {
@@ -78,7 +78,7 @@ def test_initial_partition_is_improved(graph_file: Path, capsys: pytest.CaptureF
     start_file = graph_file.with_suffix(".start")
     hmetis.write_partition(start_file, (np.arange(graph.vertices) % 4).astype(np.int32))
     assert run_partition(str(graph_file), "--k", "4", "--from", str(start_file), "--json") == 0
-    initial_km1 = costs(graph, hmetis.read_partition(start_file, graph.vertices, 4), 4)[0]
+    initial_km1 = costs(graph, hmetis.read_partition(start_file, graph.vertices, 4))[0]
     assert json.loads(capsys.readouterr().out)["km1"] < initial_km1
 
 
@@ -175,11 +175,11 @@ def test_a_block_stays_empty_only_if_every_split_of_another_raises_the_cost():
         graph = graph_of(vertices, nets, random.integers(0, 4, vertices).tolist())
         before = random.integers(0, 3, vertices).astype(np.int32)
         after = filled(graph, before, k)
-        assert costs(graph, after, k) == costs(graph, before, k) and set(before) <= set(after)
+        assert costs(graph, after) == costs(graph, before) and set(before) <= set(after)
         assert (block_weights(graph, after, k).max(0) <= block_weights(graph, before, k).max(0)).all()
         for empty in sorted(set(range(k)) - set(after))[:1]:
             for moves in itertools.product((False, True), repeat=vertices):
                 if len(set(after[list(moves)])) > 1:
                     continue
                 other = np.where(moves, empty, after).astype(np.int32)
-                assert len(set(other)) <= len(set(after)) or costs(graph, other, k) > costs(graph, after, k)
+                assert len(set(other)) <= len(set(after)) or costs(graph, other) > costs(graph, after)

@@ -79,7 +79,9 @@ def test_the_multilevel_search_can_be_forced(planner):
 
 
 def test_hubs_are_not_divided_by_groups(planner):
-    assert recounted(planner, traffic_of("zipf", 9_000), RANGES)["method"] != "whole groups"
+    crowded = (np.arange(ACCOUNTS) % 10 // 4).astype(np.int32)
+    division = recounted(planner, traffic_of("zipf", 9_000), crowded, load_epsilon=0.03)
+    assert division["method"] != "whole groups"
 
 
 @pytest.mark.parametrize("options", [{}, {"max_moves": 60}, {"locked": [0, 7]}], ids=str)

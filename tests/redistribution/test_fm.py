@@ -52,10 +52,10 @@ def test_pass_reports_exact_gain_and_leaves_consistent_state(
     pull[np.arange(vertices), part] = move_price  # the reward for leaving a vertex in its initial block
     terms = make_terms(limits(graph, k, 1.0, 1.0), k, pull=pull)
     state = compute_state(to_graph_arrays(graph), terms, part.copy(), k)
-    initial_km1, initial_overload = costs(graph, part, k)[0], overload(state, terms)
+    initial_km1, initial_overload = costs(graph, part)[0], overload(state, terms)
     moves, gain = fm_pass(to_graph_arrays(graph), state, terms, seed_state(seed), stall=1000)
     moved_count = int((state.part != part).sum())
-    assert costs(graph, state.part, k)[0] + move_price * moved_count == initial_km1 - gain
+    assert costs(graph, state.part)[0] + move_price * moved_count == initial_km1 - gain
     assert gain == moves[:, 3].sum()  # a move is (vertex, source, target, gain)
     assert overload(state, terms) <= initial_overload
     if initial_overload == 0:
@@ -82,7 +82,7 @@ def test_gain_equals_the_difference_in_cost(inputs: tuple[Case, list[int], int])
             if target != part[vertex]:
                 part_after_move = part.copy()
                 part_after_move[vertex] = target
-                saved_cost = costs(graph, part, k)[0] - costs(graph, part_after_move, k)[0]
+                saved_cost = costs(graph, part)[0] - costs(graph, part_after_move)[0]
                 assert gain_of(state, terms, vertex, target) == saved_cost
 
 

@@ -23,7 +23,7 @@ def test_costs_match_the_reference_implementation(
 ) -> None:
     vertices, nets, loads, k = case
     part = np.array([random.randrange(k) for _ in range(vertices)], dtype=np.int32)  # type: ignore[attr-defined]
-    assert costs(graph_of(vertices, nets, loads), part, k) == reference_costs(nets, part)
+    assert costs(graph_of(vertices, nets, loads), part) == reference_costs(nets, part)
 
 
 @sampled(small_cases())
@@ -73,7 +73,7 @@ def test_hmetis_reader_accepts_comments_crlf_and_blank_lines(tmp_path: Path) -> 
     )
     graph = hmetis.read(path)
     assert (graph.vertices, graph.net_weight.sum()) == (6, 7)
-    assert costs(graph, np.array([0, 0, 0, 1, 1, 1], dtype=np.int32), 2) == (1, 1)
+    assert costs(graph, np.array([0, 0, 0, 1, 1, 1], dtype=np.int32)) == (1, 1)
 
 
 def test_partition_benchmark_measures_the_given_file(

@@ -17,8 +17,7 @@ import numpy as np
 from consensus.redistribution.next_epoch.forecast import Floats
 from consensus.redistribution.partitioner.division import FLAT, Division
 from consensus.redistribution.partitioner.groups import SWEEPS, coarsen, ties_of
-from consensus.redistribution.partitioner.nets import Nets
-from consensus.redistribution.partitioner.packing import sums
+from consensus.redistribution.partitioner.nets import Nets, sums
 from consensus.redistribution.partitioner.traffic import Ints
 
 METHOD: Final = "forecast + FM"
@@ -80,9 +79,9 @@ class Problem(NamedTuple):
         return self.pull + self.nets.worth(part, len(self.room))
 
     def contracted(self, onto: Ints) -> Problem:
-        return Problem(
-            self.nets.contracted(onto), sums(onto, self.pull, 0), sums(onto, self.weight, 0), self.room
-        )
+        nets = self.nets.contracted(onto)
+        pull, weight = (sums(onto, table, nets.vertices) for table in (self.pull, self.weight))
+        return Problem(nets, pull, weight, self.room)
 
 
 def search(problem: Problem, current: Ints, rng: np.random.Generator, effort: Effort) -> list[Division]:

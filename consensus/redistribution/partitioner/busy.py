@@ -20,8 +20,8 @@ from consensus.redistribution.partitioner.groups import find_groups
 from consensus.redistribution.partitioner.idle import Mask, Room
 from consensus.redistribution.partitioner.load_slack import LOAD_WEIGHT, LoadSlack
 from consensus.redistribution.partitioner.move_list import group_by_group
-from consensus.redistribution.partitioner.nets import Nets
-from consensus.redistribution.partitioner.packing import Floats, Packing, sums
+from consensus.redistribution.partitioner.nets import Nets, sums
+from consensus.redistribution.partitioner.packing import Floats, Packing
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
 
 WHOLE_GROUPS: Final = "whole groups"

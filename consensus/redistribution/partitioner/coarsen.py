@@ -15,6 +15,7 @@ import numpy as np
 from consensus.redistribution.partitioner.compiled import Flags, Ids, Ints, Seeds, compiled, shuffled
 from consensus.redistribution.partitioner.gains import GraphArrays
 from consensus.redistribution.partitioner.hypergraph import ACCOUNTS, LOAD, Hypergraph, build
+from consensus.redistribution.partitioner.nets import sums
 
 NET_PINS_MAX: Final = 200
 """Nets with more pins than this are ignored: they say little about which vertices belong together."""
@@ -117,17 +118,4 @@ def contract(graph: Hypergraph, onto: Ids, count: int) -> Hypergraph:
     ``onto`` holds the cluster of each vertex of ``graph``. Nets inside one cluster are dropped, and equal
     nets are merged.
     """
-    weight = np.zeros((count, 2), dtype=np.int64)
-    for column in (ACCOUNTS, LOAD):
-        np.add.at(weight[:, column], onto, graph.vertex_weight[:, column])
-    return build(graph.net_start, onto[graph.pins], graph.net_weight, weight)
-
-
-@compiled
-def sum_by_cluster(values: Ints, onto: Ids, count: int) -> Ints:
-    """Given one row of ``values`` per vertex, return one row per cluster: the sum of its vertices' rows."""
-    result = np.zeros((count, values.shape[1]), dtype=np.int64)
-    for vertex in range(len(onto)):
-        for column in range(values.shape[1]):
-            result[onto[vertex], column] += values[vertex, column]
-    return result
+    return build(graph.net_start, onto[graph.pins], graph.net_weight, sums(onto, graph.vertex_weight, count))

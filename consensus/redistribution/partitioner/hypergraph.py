@@ -19,7 +19,8 @@ from typing import Final
 import numpy as np
 
 from consensus.redistribution.partitioner.compiled import Ids, Ints, compiled
-from consensus.redistribution.partitioner.traffic import Sample
+from consensus.redistribution.partitioner.nets import sums
+from consensus.redistribution.partitioner.traffic import Sample, extra_blocks
 
 UNSORTED_PINS_MAX: Final = 1 << 20
 """Above this many pins, a hypergraph does not fit in the CPU cache, so its nets are sorted for locality."""
@@ -217,40 +218,19 @@ def _transpose(vertices: int, net_start: Ints, pins: Ids) -> tuple[Ints, Ids]:
     return vertex_start, nets
 
 
-@compiled
-def _costs(net_start: Ints, pins: Ids, net_weight: Ints, part: Ids, k: int) -> tuple[int, int]:
-    last_net_by_block = np.full(k, -1, dtype=np.int64)  # so that a net counts each block only once
-    km1 = 0
-    cut = 0
-    for net in range(len(net_start) - 1):
-        blocks_touched = 0
-        for at in range(net_start[net], net_start[net + 1]):
-            block = part[pins[at]]
-            if last_net_by_block[block] != net:
-                last_net_by_block[block] = net
-                blocks_touched += 1
-        km1 += (blocks_touched - 1) * net_weight[net]
-        if blocks_touched > 1:
-            cut += net_weight[net]
-    return km1, cut
-
-
-def costs(graph: Hypergraph, part: Ids, k: int) -> tuple[int, int]:
+def costs(graph: Hypergraph, part: Ids) -> tuple[int, int]:
     """Return two measures of how much the nets span the blocks of the partition ``part``.
 
     The first (*km1*) counts a net's weight once for each block that it touches beyond the first. The second
     is the total weight of the nets that touch more than one block.
     """
-    km1, cut = _costs(graph.net_start, graph.pins, graph.net_weight, part, k)
-    return int(km1), int(cut)
+    extra = extra_blocks(graph.net_start, part[graph.pins])
+    return int(graph.net_weight @ extra), int(graph.net_weight @ (extra > 0))
 
 
 def block_weights(graph: Hypergraph, part: Ids, k: int) -> Ints:
     """The number of accounts and the load of each block, shape (k, 2)."""
-    block_weight = np.zeros((k, 2), dtype=np.int64)
-    for column in (ACCOUNTS, LOAD):
-        np.add.at(block_weight[:, column], part, graph.vertex_weight[:, column])
-    return block_weight
+    return sums(part, graph.vertex_weight, k)
 
 
 def imbalances(graph: Hypergraph, part: Ids, k: int) -> tuple[float, float]:

@@ -14,12 +14,13 @@ from typing import Any, Final
 
 import numpy as np
 
-from consensus.redistribution.partitioner.coarsen import Level, contract, merge_vertices, sum_by_cluster
+from consensus.redistribution.partitioner.coarsen import Level, contract, merge_vertices
 from consensus.redistribution.partitioner.compiled import Flags, Ids, Ints, Seeds
 from consensus.redistribution.partitioner.division import MULTILEVEL, V_CYCLE, Division
 from consensus.redistribution.partitioner.gains import UNLIMITED_BUDGET, GraphArrays, Terms, to_graph_arrays
 from consensus.redistribution.partitioner.hypergraph import Hypergraph
 from consensus.redistribution.partitioner.initial import TRIES, Tries, best_of_tries, fixed_blocks
+from consensus.redistribution.partitioner.nets import sums
 from consensus.redistribution.partitioner.refine import PATIENT, Observer, Stall, refine
 
 COARSEST_VERTICES_PER_BLOCK: Final = 40
@@ -43,7 +44,6 @@ def multilevel(
     tries: Tries = TRIES,
     stall: Stall = PATIENT,
     observer: Observer | None = None,
-    label: dict[str, Any] | None = None,
 ) -> Division:
     """Partition the hypergraph from scratch, or run a V-cycle from ``start``.
 
@@ -60,8 +60,8 @@ def multilevel(
         tries: how many initial partitions to try on the coarsest hypergraph.
         stall: when the refinement of a level gives up.
         observer: an optional callback for trace events, which describe each level and the moves made on it.
-        label: fields added to each event.
     """
+    method = MULTILEVEL if start is None else V_CYCLE
     locked = np.zeros(0, dtype=np.bool_) if fixed is None else fixed >= 0
     # These lists have an entry per level, finest first. An empty array stands for "none".
     levels = [Level(graph, np.zeros(0, dtype=np.int32))]
@@ -89,7 +89,7 @@ def multilevel(
             break
         levels.append(Level(contract(fine_graph, onto, coarse_size), onto))
         fine_pull = pull_by_level[-1]
-        pull_by_level.append(sum_by_cluster(fine_pull, onto, coarse_size) if len(fine_pull) else fine_pull)
+        pull_by_level.append(sums(onto, fine_pull, coarse_size) if len(fine_pull) else fine_pull)
         part_by_level.append(_map_to_coarse_level(part_by_level[-1], onto, coarse_size))
         locked_by_level.append(_map_to_coarse_level(locked_by_level[-1], onto, coarse_size))
         fixed_by_level.append(_map_to_coarse_level(fixed_by_level[-1], onto, coarse_size))
@@ -98,7 +98,7 @@ def multilevel(
             observer(
                 {
                     "k": "hg.level",  # this "k" is the kind of event
-                    **(label or {}), "level": len(levels) - 1, "vertices": coarse_graph.vertices,
+                    "method": method, "level": len(levels) - 1, "vertices": coarse_graph.vertices,
                     "nets": coarse_graph.net_count, "pins": len(coarse_graph.pins),
                 }
             )  # fmt: skip
@@ -116,14 +116,13 @@ def multilevel(
         if depth == len(levels) - 1 and start is None:
             part = best_of_tries(level_graph, k, constraints, seeds, fixed_by_level[depth], tries)
         parts = parts or [part]
-        level_label = None if observer is None else {**(label or {}), "level": depth}
+        level_label = {"method": method, "level": depth}
         part, _gain, _overload = refine(
             level_graph, part, k, constraints, seeds, stall=stall, observer=observer, label=level_label
         )
         parts.append(part)
         if depth > 0:
             part = part[levels[depth].onto]
-    method = MULTILEVEL if start is None else V_CYCLE
     return Division.by_levels(method, [level.onto for level in levels[1:]], parts)
 
 

@@ -12,6 +12,7 @@ from functools import cached_property
 from itertools import pairwise
 
 import numpy as np
+import numpy.typing as npt
 
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample, extra_blocks
 
@@ -73,6 +74,11 @@ class Nets:
         onto = np.full(self.vertices, -1)
         onto[vertices] = np.arange(len(vertices))
         return self.contracted(onto)
+
+    def heaviest(self, most: int | None = None) -> list[tuple[int, list[int]]]:
+        """The weight and the pins of the heaviest nets, in order."""
+        order = np.argsort(-self.weights, kind="stable")[:most]
+        return [(int(self.weights[e]), self.pins[self.start[e] : self.start[e + 1]].tolist()) for e in order]
 
     def pairings(self, places: Ints | None = None) -> Iterator[tuple[Ints, Ints]]:
         """Pair each of ``places``, which are indexes into ``pins``, with the other places of its net.
@@ -156,3 +162,11 @@ class Gains:
                         changed.add(pin)
         part[vertex] = target
         return changed
+
+
+def sums[T: np.number](index: Ints | Ids, table: npt.NDArray[T], size: int) -> npt.NDArray[T]:
+    """Row i of the result is the sum of the rows of ``table`` whose ``index`` is i."""
+    totals = np.zeros((size, table.shape[1]), dtype=table.dtype)
+    for total, column in zip(totals.T, table.T, strict=True):
+        np.add.at(total, index, column)
+    return totals

@@ -8,7 +8,8 @@ from typing import Final, NamedTuple
 import numpy as np
 import numpy.typing as npt
 
-from consensus.redistribution.partitioner.traffic import Ids, Ints
+from consensus.redistribution.partitioner.nets import sums
+from consensus.redistribution.partitioner.traffic import Ints
 
 type Floats = npt.NDArray[np.float64]
 
@@ -107,11 +108,6 @@ class Packing(NamedTuple):
         excess = np.maximum(used - self.room[blocks], 0) / np.maximum(self.room.mean(axis=0), 1)
         cost: Floats = EXCESS_PRICE * ((excess + excess**2) * STRICTNESS).sum(axis=1)
         return cost + np.maximum(used[:, 0] - self.beside_idle[blocks], 0)
-
-
-def sums(index: Ints | Ids, weight: Floats | Ints, size: int) -> Floats:
-    """Row i is the sum of the rows of ``weight`` whose ``index`` is i."""
-    return np.column_stack([np.bincount(index, column, size) for column in weight.T]).astype(np.float64)
 
 
 def _pairs(firsts: Ints, seconds: Ints) -> Ints:

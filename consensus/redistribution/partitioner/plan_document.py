@@ -174,12 +174,10 @@ def snapshot(seen: Sample, current: Ids, made: Plan) -> dict[str, Any]:
     priority[moving_accounts] += float(load.max(initial=0)) + 1.0  # above every account that stays
     drawn_vertices = np.argsort(-priority, kind="stable")[:VERTICES_SHOWN]
     drawn_vertices = drawn_vertices[priority[drawn_vertices] > 0]
-    nets = Nets.of(seen).among(drawn_vertices)
-    heaviest = np.argsort(-nets.weights, kind="stable")[:NETS_SHOWN]
     return {
         "vertices": [[int(vertex), int(current[vertex]), int(load[vertex])] for vertex in drawn_vertices],
         "nets": [
-            [int(nets.weights[e]), *nets.pins[nets.start[e] : nets.start[e + 1]].tolist()] for e in heaviest
+            [weight, *pins] for weight, pins in Nets.of(seen).among(drawn_vertices).heaviest(NETS_SHOWN)
         ],
         "vertices_total": int((load > 0).sum()),
         "nets_total": seen.count,

@@ -499,10 +499,7 @@ class _Search:
             multilevel_only=options.multilevel, effort=QUICK, observer=self._observer,
         )  # fmt: skip
         after_search()
-        best = result.division
-        if best.method != FLAT:  # the only method that knows the price; undo the moves that save less
-            best = best.then("refine", self._fm(result.part, slack, self._stay_reward))
-        return [best, *result.rivals]
+        return [result.division, *result.rivals]
 
     def _refined(self, part: Ints, slack: float, extra_moves: Floats | None) -> Ints:
         k, price, pull = self._options.k, self._options.price_in_scale, self._stay_reward

@@ -7,17 +7,15 @@ writes lines of JSON: ``{"event": {…}}`` for each event of the search, and fin
 """
 
 import os
-import sys
 from collections.abc import Callable
 from typing import Any, Final
 
-import msgspec
 import numpy as np
 
 from consensus.redistribution.partitioner import cache, quick
 from consensus.redistribution.partitioner.plan_document import document
 from consensus.redistribution.partitioner.planner import Options, plan
-from consensus.redistribution.partitioner.request import Request, sample_of
+from consensus.redistribution.partitioner.request import Request, print_line, sample_of, serve
 
 MOVES_SENT_MAX: Final = 20_000
 """At most this many moves of the search are sent as events."""
@@ -64,23 +62,11 @@ def answer(request: Request, on_event: Callable[[dict[str, Any]], None]) -> dict
     return document(request, new_plan)
 
 
-def main() -> int:
-    request = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=Request)
+def _answer_aloud(request: Request) -> dict[str, Any]:
     if cache.is_warm() and not request.quick:  # at low priority, plain Python or compiling would starve
         os.nice(NICE)
-    stdout = sys.stdout.buffer
-
-    def write(document: dict[str, Any]) -> None:
-        stdout.write(msgspec.json.encode(document) + b"\n")
-        stdout.flush()
-
-    try:
-        write({"plan": answer(request, lambda event: write({"event": event}))})
-    except ValueError as error:
-        write({"error": str(error)})
-        return 1
-    return 0
+    return answer(request, lambda event: print_line({"event": event}))
 
 
 if __name__ == "__main__":
-    raise SystemExit(main())
+    serve(_answer_aloud)

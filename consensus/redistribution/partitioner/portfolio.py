@@ -14,17 +14,17 @@ the cost *km1* plus a fixed *price* for each account that has to move. km1 count
 (transaction) touches beyond its first.
 """
 
-from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import numpy as np
 
 from consensus.redistribution.partitioner import K_MAX
-from consensus.redistribution.partitioner.compiled import Flags, Ids, Ints, Seeds, seed_state
-from consensus.redistribution.partitioner.division import FLAT, FROM_TRIAL, MULTILEVEL, V_CYCLE, Division
-from consensus.redistribution.partitioner.gains import Terms, make_terms, to_graph_arrays
+from consensus.redistribution.partitioner.compiled import Flags, Ids, Ints, seed_state
+from consensus.redistribution.partitioner.division import FLAT, FROM_TRIAL, Division
+from consensus.redistribution.partitioner.gains import make_terms, to_graph_arrays
 from consensus.redistribution.partitioner.hypergraph import (
     ACCOUNTS,
     Hypergraph,
@@ -35,7 +35,6 @@ from consensus.redistribution.partitioner.hypergraph import (
 from consensus.redistribution.partitioner.initial import TRIES, Tries
 from consensus.redistribution.partitioner.labels import block_numbers
 from consensus.redistribution.partitioner.multilevel import multilevel
-from consensus.redistribution.partitioner.parallel import Parallel
 from consensus.redistribution.partitioner.refine import PATIENT, Observer, Stall, refine
 
 WORK: Final = 1_200_000
@@ -142,44 +141,48 @@ def partition(
         ValueError: ``k`` is out of range, or the arguments contradict each other.
     """
     _check_arguments(graph, k, current, locked, flat_only)
-    seeds = seed_state(seed)
-    if multilevel_only:
-        start, effort = None, effort._replace(cycles=0)
-    locked_flags = np.zeros(0, dtype=np.bool_) if locked is None or not locked.any() else locked
-    stay_reward = stay_rewards(graph, current, k, price)
-    flat_constraints = make_terms(limit, k, pull=stay_reward, locked=locked_flags)
-    run_flat = partial(_refine_flat, graph, current, k, flat_constraints, seed, effort)
-    results: list[Result] = []
+    is_locked = np.zeros(0, dtype=np.bool_) if locked is None or not locked.any() else locked
+    terms = make_terms(limit, k, pull=stay_rewards(graph, current, k, price), locked=is_locked)
+    fixed = (
+        np.where(is_locked, current, -1).astype(np.int32) if current is not None and len(is_locked) else None
+    )
 
-    def record_flat(part: Ids) -> None:
-        # The flat result goes first, so that it wins a tie.
-        results.insert(0, evaluate_partition(graph, Division(FLAT).then("refine", part), k, limit, current))
-        report_quality(observer, graph, results[0], k)
+    def refined(part: Ids, pass_observer: Observer | None = None) -> Ids:
+        return refine(
+            to_graph_arrays(graph), part, k, terms, seed_state(seed), stall=effort.stall,
+            observer=pass_observer, label={"method": FLAT},
+        )[0]  # fmt: skip
 
-    def run_multilevel(search_observer: Observer | None) -> None:
-        def record(division: Division) -> Result:
-            # Blocks cannot be renumbered if vertices are locked into them.
-            if current is not None and not len(locked_flags):
-                division = division.renumbered(block_numbers(graph, division.part, current, k))
-            result = evaluate_partition(graph, division, k, limit, current)
-            results.append(result)
-            report_quality(search_observer, graph, result, k)
-            return result
+    def evaluated(division: Division) -> Result:
+        if current is not None and fixed is None and division.method != FLAT:
+            division = division.renumbered(block_numbers(graph, division.part, current, k))
+        result = evaluate_partition(graph, division, k, limit, current)
+        report_quality(observer, graph, result, k)
+        return result
 
-        fixed = None  # the block of each locked vertex, and -1 for the others
-        if len(locked_flags) and current is not None:
-            fixed = np.where(locked_flags, current, -1).astype(np.int32)
-        _multilevel_search(graph, k, limit, seeds, fixed, start, effort, record, search_observer)
-
-    if flat_only:
-        record_flat(run_flat(observer))
-    elif current is None or start is not None or multilevel_only:
-        run_multilevel(observer)
-    else:
-        with Parallel(run_flat, record_flat, observer) as parallel:
-            run_multilevel(parallel.second)
-            parallel.join()
-    best, *others = sorted(results, key=lambda candidate: result_sort_key(candidate, price))
+    # The flat method runs on a second core. Its events wait, so that their order is always the same.
+    flat_events: list[dict[str, Any]] = []
+    with ThreadPoolExecutor(1) as pool:
+        flat = None
+        if current is not None and (flat_only or (start is None and not multilevel_only)):
+            flat = pool.submit(refined, current, observer and flat_events.append)
+        start = None if flat_only or multilevel_only else start
+        results = [] if start is None else [evaluated(Division(FROM_TRIAL).then("place", start))]
+        repeats, cycles = (0, 0) if flat_only else rounds(graph, effort, again=start is not None)
+        run = partial(
+            multilevel, graph, k, limit, seed_state(seed), fixed=fixed, stall=effort.stall, observer=observer
+        )
+        results += [evaluated(run(tries=effort.tries)) for _ in range(repeats)]
+        for _ in range(0 if multilevel_only else cycles):
+            results.append(evaluated(run(start=min(results, key=partial(result_sort_key, price=0)).part)))
+    if flat is not None:
+        flat_part = flat.result()
+        while observer and flat_events:
+            observer(flat_events.pop(0))
+        results.insert(0, evaluated(Division(FLAT).then("refine", flat_part)))  # first, so that it wins a tie
+    best, *others = sorted(results, key=partial(result_sort_key, price=price))
+    if price and best.method != FLAT:  # the only method that knows the price; undo the moves that save less
+        best = evaluate_partition(graph, best.division.then("refine", refined(best.part)), k, limit, current)
     report_quality(observer, graph, best, k, final=True)
     rivals = {other.method: other.division for other in reversed(others) if other.method != best.method}
     return replace(best, rivals=tuple(rivals.values()))
@@ -197,70 +200,6 @@ def rounds(graph: Hypergraph, effort: Effort = THOROUGH, *, again: bool = False)
         return 0, min(effort.cycles, affordable_cycles, WARM_START_CYCLES)
     affordable_repeats = affordable_cycles // 4  # a run from scratch is budgeted as four V-cycles
     return max(1, min(effort.repeats, affordable_repeats)), min(effort.cycles, affordable_cycles)
-
-
-def _refine_flat(
-    graph: Hypergraph,
-    current: Ids | None,
-    k: int,
-    constraints: Terms,
-    seed: int,
-    effort: Effort,
-    observer: Observer | None,
-) -> Ids:
-    """Refine ``current`` directly, without coarsening."""
-    part, _gain, _overload = refine(
-        to_graph_arrays(graph),
-        np.ascontiguousarray(current, dtype=np.int32),
-        k,
-        constraints,
-        seed_state(seed),
-        stall=effort.stall,
-        observer=observer,
-        label={"method": FLAT},
-    )
-    return part
-
-
-def _multilevel_search(
-    graph: Hypergraph,
-    k: int,
-    limit: Ints,
-    seeds: Seeds,
-    fixed: Ids | None,
-    start: Ids | None,
-    effort: Effort,
-    record: Callable[[Division], Result],
-    observer: Observer | None,
-) -> None:
-    """Partition from scratch several times, unless ``start`` is given; then run V-cycles on the best result.
-
-    ``record`` is called with every partition. It stores and returns the :class:`Result`.
-    """
-    best: Result | None = None
-    if start is not None:
-        best = record(Division(FROM_TRIAL).then("place", start))
-    repeats, cycles = rounds(graph, effort, again=start is not None)
-    for _repeat in range(repeats):
-        division = multilevel(
-            graph, k, limit, seeds, fixed=fixed, tries=effort.tries, stall=effort.stall,
-            observer=observer, label={"method": MULTILEVEL},
-        )  # fmt: skip
-        result = record(division)
-        if best is None or result_sort_key(result, price=0) < result_sort_key(best, price=0):
-            best = result
-    assert best is not None
-    # For a large hypergraph, ``cycles`` may be 0, and then ``start`` is not improved here. That is
-    # acceptable, because most improvements to ``start`` are moves of single vertices. The planner makes such
-    # moves afterwards, in its final refinement.
-    for _cycle in range(cycles):
-        division = multilevel(
-            graph, k, limit, seeds, start=best.part, fixed=fixed, stall=effort.stall,
-            observer=observer, label={"method": V_CYCLE},
-        )  # fmt: skip
-        result = record(division)
-        if result_sort_key(result, price=0) < result_sort_key(best, price=0):
-            best = result
 
 
 def result_sort_key(result: Result, price: int) -> tuple[float, int]:
@@ -284,7 +223,7 @@ def evaluate_partition(
     graph: Hypergraph, division: Division, k: int, limit: Ints, current: Ids | None
 ) -> Result:
     part = division.part.astype(np.int32)
-    km1, cut = costs(graph, part, k)
+    km1, cut = costs(graph, part)
     # The overload is the sum of the amounts above the limits, each as a fraction of its limit.
     excess = np.maximum(block_weights(graph, part, k) - limit, 0) / np.maximum(limit, 1)
     moved = 0 if current is None else int(graph.vertex_weight[part != current, ACCOUNTS].sum())

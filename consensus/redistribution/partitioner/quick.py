@@ -16,8 +16,8 @@ from consensus.redistribution.partitioner.division import FLAT, FROM_TRIAL, Divi
 from consensus.redistribution.partitioner.groups import coarsen, find_groups, labels_of, ties_of
 from consensus.redistribution.partitioner.labels import assignment
 from consensus.redistribution.partitioner.move_list import explained, group_by_group
-from consensus.redistribution.partitioner.nets import Gains, Nets
-from consensus.redistribution.partitioner.packing import Floats, sums
+from consensus.redistribution.partitioner.nets import Gains, Nets, sums
+from consensus.redistribution.partitioner.packing import Floats
 from consensus.redistribution.partitioner.planner import SCALE, Found, Options, Plan
 from consensus.redistribution.partitioner.refine import Observer
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
@@ -41,7 +41,7 @@ class Refinement(Gains):
 
     def __init__(self, nets: Nets, weight: Ints, pull: Ints, room: Ints, part: Ints) -> None:
         super().__init__(nets, part, pull)
-        used = sums(part, weight, len(room)).astype(np.int64)
+        used = sums(part, weight, len(room))
         self._free: list[list[int]] = (room - used).tolist()
         self._units: list[float] = np.maximum(weight.mean(axis=0), 1).tolist()
         self._weight: list[list[int]] = weight.tolist()
@@ -192,7 +192,7 @@ class _Search:
         for level, onto in enumerate(levels, 1):
             nets.append(coarse := nets[-1].contracted(onto))
             for tables in (weights, pulls, homes):
-                tables.append(sums(onto, tables[-1], coarse.vertices).astype(np.int64))
+                tables.append(sums(onto, tables[-1], coarse.vertices))
             self._tell("hg.level", method, level=level, vertices=coarse.vertices, nets=len(coarse.weights))
         # A group starts in the block that has most of its accounts.
         part = homes[-1].argmax(axis=1) if start is None else start.astype(np.int64)

@@ -178,4 +178,13 @@ def sample_of(request: Request) -> tuple[Sample, Ids]:
 def serve(answer: Callable[[Request], dict[str, Any]]) -> None:
     """The main function of a planner's process: read a request from stdin, and print its plan as JSON."""
     request = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=Request)
-    sys.stdout.buffer.write(msgspec.json.encode({"plan": answer(request)}) + b"\n")
+    try:
+        print_line({"plan": answer(request)})
+    except ValueError as error:
+        print_line({"error": str(error)})
+        raise SystemExit(1) from error
+
+
+def print_line(document: dict[str, Any]) -> None:
+    sys.stdout.buffer.write(msgspec.json.encode(document) + b"\n")
+    sys.stdout.buffer.flush()

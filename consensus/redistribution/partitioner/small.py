@@ -15,6 +15,7 @@ import numpy as np
 
 from consensus import project
 from consensus.files.small_graph import Net, SmallGraph
+from consensus.redistribution.partitioner.nets import Nets
 from consensus.redistribution.partitioner.traffic import Ids, Ints
 
 PIECE_HALF: Final = 7
@@ -94,23 +95,23 @@ class Large:
 
     def __init__(self, vertices: int, start: Ints, pins: Ids, weight: Ints | None = None) -> None:
         self.vertices, self.pins = vertices, pins
-        self.net_of_pin = np.repeat(np.arange(len(start) - 1), np.diff(start))
         self.weight = np.ones(len(start) - 1, dtype=np.int64) if weight is None else weight
+        self._nets = Nets(vertices, start, pins.astype(np.intp), self.weight)
 
     def ties(self, chosen: Sequence[int]) -> Ints:
         """How strongly each vertex is connected to the vertices ``chosen``; 0 for those themselves.
 
         Each net of the vertex adds its weight once for every chosen vertex in it.
         """
-        touching = np.bincount(self.net_of_pin[np.isin(self.pins, chosen)], minlength=len(self.weight))
-        ties = np.bincount(self.pins, (touching * self.weight)[self.net_of_pin], self.vertices).astype(
+        touching = np.bincount(self._nets.net_of[np.isin(self.pins, chosen)], minlength=len(self.weight))
+        ties = np.bincount(self.pins, (touching * self.weight)[self._nets.net_of], self.vertices).astype(
             np.int64
         )
         ties[list(chosen)] = 0
         return ties
 
     def busiest(self) -> int:
-        return int(np.bincount(self.pins, self.weight[self.net_of_pin], self.vertices).argmax())
+        return int(self._nets.degrees().argmax())
 
     def piece(self, around: int, blocks: Ids | None = None) -> tuple[list[int], list[int]]:
         """Cut out a small set of vertices that consists of two neighbourhoods.
@@ -156,21 +157,13 @@ class Large:
     def left_out_of(self, chosen: Sequence[int]) -> list[int]:
         """The pins that :meth:`nets_among` drops from its nets."""
         inside = np.isin(self.pins, chosen)
-        is_kept = np.bincount(self.net_of_pin[inside], minlength=len(self.weight)) > 1
-        return sorted(set(self.pins[is_kept[self.net_of_pin] & ~inside].tolist()))
+        is_kept = np.bincount(self._nets.net_of[inside], minlength=len(self.weight)) > 1
+        return sorted(set(self.pins[is_kept[self._nets.net_of] & ~inside].tolist()))
 
     def nets_among(self, chosen: Sequence[int]) -> list[Net]:
         """The nets that join two or more of the vertices ``chosen``, the heaviest first.
 
         Other pins are dropped, and each remaining pin is given as its index in ``chosen``.
         """
-        number = {vertex: index for index, vertex in enumerate(chosen)}
-        inside = np.isin(self.pins, chosen)
-        pins_of: dict[int, set[int]] = {}
-        for net, pin in zip(self.net_of_pin[inside].tolist(), self.pins[inside].tolist(), strict=True):
-            pins_of.setdefault(net, set()).add(number[pin])
-        weights: Counter[tuple[int, ...]] = Counter()
-        for net, pins in pins_of.items():
-            if len(pins) > 1:
-                weights[tuple(sorted(pins))] += int(self.weight[net])
-        return [Net(list(pins), weight) for pins, weight in weights.most_common()]
+        nets = self._nets.among(np.array(chosen, dtype=np.intp))
+        return [Net(pins, weight) for weight, pins in nets.heaviest()]

@@ -224,16 +224,23 @@ class _Chunk:
 
     def among(self, vertices: int) -> _Chunk:
         """The entries whose accounts all exist."""
-        if self.highest < vertices:
-            return self
-        exists, lengths = _highest_of_each(self.start, self.accounts) < vertices, np.diff(self.start)
-        start = np.concatenate(([0], np.cumsum(lengths[exists])))
-        return _Chunk(self.at_ms[exists], start, self.accounts[np.repeat(exists, lengths)])
+        return (
+            self
+            if self.highest < vertices
+            else self.select(_highest_of_each(self.start, self.accounts) < vertices)
+        )
 
-    def followed_by(self, later: _Chunk) -> _Chunk:
-        start = np.concatenate((self.start, self.start[-1] + later.start[1:]))
-        return _Chunk(
-            np.concatenate((self.at_ms, later.at_ms)), start, np.concatenate((self.accounts, later.accounts))
+    def select(self, is_selected: npt.NDArray[np.bool_]) -> _Chunk:
+        lengths = np.diff(self.start)
+        start = np.concatenate(([0], np.cumsum(lengths[is_selected])))
+        return _Chunk(self.at_ms[is_selected], start, self.accounts[np.repeat(is_selected, lengths)])
+
+    @classmethod
+    def joined(cls, chunks: Sequence[_Chunk]) -> _Chunk:
+        return cls(
+            np.concatenate([np.zeros(0), *(chunk.at_ms for chunk in chunks)]),
+            np.concatenate([[0], *(np.diff(chunk.start) for chunk in chunks)]).cumsum(),
+            np.concatenate([np.zeros(0, dtype=np.int32), *(chunk.accounts for chunk in chunks)]),
         )
 
 
@@ -247,7 +254,7 @@ class _RecentEntries:
     def add(self, chunk: _Chunk) -> None:
         self._entry_count += len(chunk)
         if self._chunks and len(self._chunks[-1]) + len(chunk) <= CHUNK:
-            chunk = self._chunks.pop().followed_by(chunk)
+            chunk = _Chunk.joined((self._chunks.pop(), chunk))
         self._chunks.append(chunk)
         while self._entry_count > ENTRIES_MAX:
             self._entry_count -= len(self._chunks.popleft())
@@ -331,40 +338,27 @@ class Traffic:
         seed: int = 0,
         *,
         since_ms: float = 0.0,
-        held_back: bool | None = None,
         in_order: bool = True,
     ) -> Sample:
         """Take a random sample of the traffic since ``since_ms``, in which older entries are rarer.
 
         The chance of an entry halves with every ``half_life_s`` of its age; with 0, all entries are taken.
         ``in_order`` sorts the transactions by time, which more than doubles the work.
-
-        ``held_back`` splits the sample, so that a partition can be tested on traffic that it was not made
-        from. If it is true, only the newest transactions are returned, and if it is false, only the older
-        ones (see :meth:`Sample.shown_and_held_back`).
         """
         rng, vertices = np.random.default_rng(seed), self.accounts
-        starts: list[Ints] = [np.zeros(1, dtype=np.int64)]
-        accounts: list[Ids] = []
-        times: list[Times] = [np.zeros(0)]
-        next_start = 0
+        chunks = []
         for chunk in self._sets.chunks(vertices):
             is_selected = _sampled_by_age(rng, chunk.at_ms, now_ms, half_life_s) & (chunk.at_ms >= since_ms)
-            lengths = np.diff(chunk.start)
-            starts.append(next_start + np.cumsum(lengths[is_selected]))
-            accounts.append(chunk.accounts[np.repeat(is_selected, lengths)])
-            if in_order:
-                times.append(_spread(chunk.at_ms)[is_selected])
-            next_start += int(lengths[is_selected].sum())
+            chunks.append(
+                (replace(chunk, at_ms=_spread(chunk.at_ms)) if in_order else chunk).select(is_selected)
+            )
         reads = np.zeros(vertices, dtype=np.int64)
         for chunk in self._reads.chunks(vertices):
             is_selected = _sampled_by_age(rng, chunk.at_ms, now_ms, half_life_s) & (chunk.at_ms >= since_ms)
             reads += np.bincount(chunk.accounts[is_selected], minlength=vertices)
-        all_accounts = np.concatenate(accounts) if accounts else np.zeros(0, dtype=np.int32)
-        sample = Sample(vertices, np.concatenate(starts), all_accounts, reads, half_life_s)
-        if in_order:
-            sample = sample.reordered(np.argsort(np.concatenate(times), kind="stable"))
-        return sample if held_back is None else sample.shown_and_held_back()[held_back]
+        taken = _Chunk.joined(chunks)
+        sample = Sample(vertices, taken.start, taken.accounts, reads, half_life_s)
+        return sample.reordered(np.argsort(taken.at_ms, kind="stable")) if in_order else sample
 
     def recent(self, now_ms: float, span_s: float, until_s: float = 0.0) -> Ints:
         """Count the accesses to each account, from ``span_s`` seconds ago to ``until_s`` seconds ago."""
@@ -373,9 +367,7 @@ class Traffic:
         start_ms, end_ms = now_ms - 1_000 * span_s, now_ms - 1_000 * until_s
         for chunk in (*self._sets.chunks(vertices, start_ms), *self._reads.chunks(vertices, start_ms)):
             is_selected = (chunk.at_ms >= start_ms) & (chunk.at_ms < end_ms)
-            if is_selected.any():
-                accessed_accounts = chunk.accounts[np.repeat(is_selected, np.diff(chunk.start))]
-                accesses += np.bincount(accessed_accounts, minlength=vertices)
+            accesses += np.bincount(chunk.select(is_selected).accounts, minlength=vertices)
         return accesses
 
     def history(self, now_ms: float, bucket_s: float, buckets: int, bins: int) -> Ints:
@@ -399,20 +391,12 @@ class Traffic:
         """All transactions, but no reads, of a period of ``span_s`` seconds that ended ``until_s`` ago."""
         end_ms = now_ms - 1_000 * until_s
         start_ms = end_ms - 1_000 * span_s
-        starts: list[Ints] = [np.zeros(1, dtype=np.int64)]
-        accounts: list[Ids] = []
-        next_start, vertices = 0, self.accounts
-        for chunk in self._sets.chunks(vertices, start_ms):
-            is_selected = chunk.at_ms >= start_ms
-            if until_s:
-                is_selected &= chunk.at_ms < end_ms
-            if is_selected.any():
-                lengths = np.diff(chunk.start)
-                starts.append(next_start + np.cumsum(lengths[is_selected]))
-                accounts.append(chunk.accounts[np.repeat(is_selected, lengths)])
-                next_start += int(lengths[is_selected].sum())
-        all_accounts = np.concatenate(accounts) if accounts else np.zeros(0, dtype=np.int32)
-        return Sample(vertices, np.concatenate(starts), all_accounts, np.zeros(vertices, dtype=np.int64))
+        vertices, before_ms = self.accounts, end_ms if until_s else np.inf
+        chunks = self._sets.chunks(vertices, start_ms)
+        taken = _Chunk.joined(
+            [each.select((each.at_ms >= start_ms) & (each.at_ms < before_ms)) for each in chunks]
+        )
+        return Sample(vertices, taken.start, taken.accounts, np.zeros(vertices, dtype=np.int64))
 
     def newest_times(self, since_ms: float, is_wanted: npt.NDArray[np.bool_], enough: int) -> Times:
         """The times of the transactions since ``since_ms`` that touch an account which ``is_wanted`` flags.
