@@ -47,15 +47,14 @@ class Submission(NamedTuple):
     def is_repeated_with(self, cookie: str) -> bool:
         """Whether the same form, sent again with ``cookie``, is a repeat that gets this submission's answer.
 
-        An error response is not reused, because its cause may be over by now. Nor is a response with
-        ``Cache-Control: no-store``, because the views that send it recognise repeats themselves.
+        An error response is not reused, because its cause may be over by now.
         """
         if not self.answer.done():
             return True
         if cookie != self.cookie or self.answer.cancelled() or self.answer.exception():
             return False
         response = self.answer.result().response
-        return response.status_code < 400 and "no-store" not in response.get("Cache-Control", "")
+        return response.status_code < 400 and not _is_never_reused(response)
 
 
 class Repeats:
@@ -76,7 +75,7 @@ class Repeats:
         # htmx asks for HTML too, also when a page in another tab polls.
         opens_page = "text/html" in request.headers.get("Accept", "") and "HX-Request" not in request.headers
         # While it follows a redirect to a page, the browser still shows the form.
-        is_heard = not _is_redirect(response) if opens_page else is_form
+        is_heard = not _is_redirect(response) if opens_page else is_form and not _is_never_reused(response)
         if is_heard:
             response.set_cookie(
                 settings.ANSWER_COOKIE_NAME,
@@ -111,6 +110,11 @@ class Repeats:
 
 def _is_redirect(response: HttpResponse) -> bool:
     return response.status_code in (302, 303)
+
+
+def _is_never_reused(response: HttpResponse) -> bool:
+    """Whether its view recognises repeats itself, or changes nothing, as a preview that polls by POST."""
+    return "no-store" in response.get("Cache-Control", "")
 
 
 def _digest(request: HttpRequest) -> bytes:

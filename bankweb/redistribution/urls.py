@@ -1,6 +1,7 @@
 """URL routes of the pages for the shard map, redistributions and partitioning jobs."""
 
 from django.urls import path
+from django.views.decorators.cache import never_cache
 
 from bankweb.identity.roles import changed_by_admins, open_to_operators, open_to_viewers
 from bankweb.redistribution import (
@@ -24,7 +25,9 @@ urlpatterns = [
     path("shards/recorded/<str:recording>/tales", open_to_viewers(map_picture.recorded), name="map-recorded"),
     path("shards/traded/", open_to_viewers(map_picture.traded), name="map-traded"),
     path("shards/move/", open_to_operators(steering_pages.move), name="move"),
-    path("shards/move/effect/", open_to_operators(steering_pages.move_effect), name="move-effect"),
+    path(
+        "shards/move/effect/", open_to_operators(never_cache(steering_pages.move_effect)), name="move-effect"
+    ),
     path("shards/clusters/", open_to_viewers(steering_pages.new_cluster), name="cluster-new"),
     path("shards/clusters/add/", changed_by_admins(steering_pages.add), name="cluster-add"),
     path(CLUSTER_PATH, open_to_viewers(steering_pages.cluster_menu), name="cluster-menu"),

@@ -67,6 +67,7 @@ async def test_a_poll_in_another_tab_is_no_answer(
     await open_page(site)
     await unheard(site, "/ambient/", headers, on=1)
     await site.get("/transactions/", token=None, headers=PAGE | HTMX)
+    assert (await site.form("/shards/move/effect/", PAGE | HTMX, accounts="")).status == 200
     await site.form("/ambient/", headers, on=1)
     assert switched == [True]
 

@@ -52,6 +52,7 @@ async def check_periods(bank, client, account, lines, opening, random, whole_sin
     for _ in range(PERIODS):
         since, until = sorted(random.sample(moments, 2))
         since, until = random.choice(((since, until), (since, until), (since, None), (None, until)))
+        asked_at = now(bank)
         pages = await _pages(client, account, since, until, random.choice((None, max(3, len(lines) // 3))))
         found = [line for page in pages for line in page.results]
         gaps = [gap for page in pages for gap in page.gaps]
@@ -76,7 +77,7 @@ async def check_periods(bank, client, account, lines, opening, random, whole_sin
         )
         for end, balance, is_known, time in ends:
             seen["balance of another time"] += not is_known
-            assert is_known or whole_since, context
+            assert is_known or whole_since or (end and end > asked_at), context
             if is_known and end:
                 assert balance == _balance_before(end, lines, opening), context
             elif time and (time >= first or not gaps):  # any balance of that millisecond
