@@ -47,6 +47,8 @@ class Happenings(Listener):
         if node in self._lost:
             self._lost.remove(node)
             start(_record("saw-node-back", {"node": node}))
+        if connections().nodes[node].life:
+            self.on_topology()
 
     def on_report(self, node: NodeId, status: dict[str, Any], *_: object) -> None:
         incarnation, bank = status.get("incarnation", 0), status.get("bank", "")
@@ -56,16 +58,20 @@ class Happenings(Listener):
             self.on_topology()
 
     def on_topology(self) -> None:
+        if bank := self._present[1]:
+            start(self._log_clusters(bank))
+
+    async def _log_clusters(self, bank: str) -> None:
+        await connections().follow_topology()  # the site's file may have changes that are only planned
         facts: list[Fact] = []
         for cluster in (each for each in topology().listed if each.nodes):
             if cluster.begins_empty:
-                facts.append(("saw-cluster-added", {"cluster": cluster.id, "nodes": len(cluster.nodes)}))
-            replaced = ({"node": n.id, "life": n.life, "host": n.host} for n in cluster.nodes if n.life)
-            facts += (("saw-node-replaced", node) for node in replaced)
+                facts.append(("saw-cluster-added", {"cluster": cluster.id}))
             if cluster.retired_into:
                 facts.append(("saw-cluster-retired", {"cluster": cluster.id, "into": cluster.retired_into}))
-        if bank := self._present[1]:
-            start(self._log_once(bank, facts))
+        replaced = (view for view in connections().nodes.values() if view.life)
+        facts += (("saw-node-replaced", {"node": view.node, "life": view.life}) for view in replaced)
+        await self._log_once(bank, facts)
 
     async def _log_beginning(self, incarnation: int, bank: str) -> None:
         while incarnation > 1 and self._present == (incarnation, bank):

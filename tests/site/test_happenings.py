@@ -1,5 +1,7 @@
 """The action log has what the site sees happen to the bank, and the users that the command line makes."""
 
+from unittest.mock import AsyncMock
+
 import pytest
 from asgiref.sync import sync_to_async
 from django.core.exceptions import ValidationError
@@ -10,7 +12,6 @@ from bankweb.identity.models import Action
 from bankweb.identity.roles import Role
 from bankweb.orchestration import bank, happenings
 from bankweb.orchestration.node_connections import connections
-from consensus.cli.replace import with_node_replaced
 from consensus.protocol.topology_hosts import with_new_cluster
 
 
@@ -19,6 +20,7 @@ def seen(workers, monkeypatch):
     """Returns a function that waits for the listeners' work, and gives the new deeds."""
     pending, known = [], set()
     monkeypatch.setattr(happenings, "LOST_AFTER_S", 0)
+    monkeypatch.setattr(connections(), "follow_topology", AsyncMock())
     monkeypatch.setattr(happenings, "start", pending.append)
 
     async def deeds():
@@ -46,7 +48,8 @@ async def test_a_node_is_lost_once_and_comes_back(seen):
 
 async def test_changes_of_the_clusters_are_logged_once_also_by_a_restarted_site(seen):
     grown = with_new_cluster(bank.topology(), ["127.0.0.1"])
-    bank._bank().topology = with_node_replaced(grown, 4, "127.0.0.9").with_retired(1, 3)
+    bank._bank().topology = grown.with_retired(1, 3)
+    connections().nodes[4].life = 1
     for expected in (3, 0):
         listener = happenings.Happenings()
         listener.on_report(4, {"incarnation": 1, "bank": "b"}, [], 0)
