@@ -53,8 +53,7 @@ class Resizing:
 
     async def _wait_for_last_steps(self) -> None:
         """A resizing looks finished once its old cluster is retired, but that cluster's nodes still run."""
-        await self.resume()
-        if self._task is not None:
+        if self._task is not None and not self._task.done():
             resizing = (await processes.fresh_growth()).resizing
             if resizing is None or resizing[0] not in topology().cluster_by_id:
                 await asyncio.wait([self._task], timeout=LAST_STEPS_S)

@@ -22,12 +22,13 @@ from rich.progress import Progress
 
 from consensus import project
 from consensus.cli.common import command, target_bank
-from consensus.client.admin_client import AdminClient, Status
+from consensus.client.admin_client import AdminClient
 from consensus.client.bank import BankClient
 from consensus.client.history import check_files
 from consensus.client.history_export import Export
 from consensus.client.history_position import Position
 from consensus.client.history_reading import RESET_OR_RESTORED
+from consensus.client.survey import survey
 from consensus.supervisor.folder import replaced_durably
 from consensus.supervisor.position_file import Piece, PositionError, PositionFile
 
@@ -49,7 +50,6 @@ REST_FACTOR: Final = 3
 
 On a machine with few cores, a busy process would delay the nodes, however low its priority.
 """
-STATUS_TIMEOUT_S: Final = 5.0
 COMPRESSORS: Final[dict[str, Callable[[Any], Any]]] = {
     ".gz": lambda file: gzip.GzipFile("", "wb", compresslevel=1, fileobj=file),
     ".bz2": partial(bz2.open, mode="wb"),
@@ -223,20 +223,18 @@ async def _status(options: dict[str, Any]) -> int:
         except TimeoutError, ConnectionError:
             command.print_error(NAME, "a node has not finished checking its files; ask again")
             is_checked = False
-        statuses = await admin.statuses(timeout_s=STATUS_TIMEOUT_S)
-    nodes = admin.topology.nodes
+        histories = {id: node.history for id, node in (await survey(admin)).nodes.items()}
     if options["json"]:
-        command.print_json({node: statuses.get(node, {}).get("history") for node in nodes})
+        command.print_json(histories)
     else:
-        sys.stdout.writelines(f"node {node}: {_describe(statuses.get(node))}\n" for node in nodes)
-    is_filling = any(status["history"]["filling"] for status in statuses.values())
-    return command.EXIT_FAILED if is_filling or not is_checked or len(statuses) < len(nodes) else 0
+        sys.stdout.writelines(f"node {node}: {_describe(history)}\n" for node, history in histories.items())
+    is_filled = all(history and not history["filling"] for history in histories.values())
+    return 0 if is_filled and is_checked else command.EXIT_FAILED
 
 
-def _describe(status: Status | None) -> str:
-    if status is None:
+def _describe(history: dict[str, Any] | None) -> str:
+    if history is None:
         return "does not answer"
-    history = status["history"]
     words = ["filling" if history["filling"] else "filled", f"{history['bytes'] / 2**20:,.1f} MiB in files"]
     if history["missing_slots"]:
         words.append(f"lacks {history['missing_slots']:,} slots")

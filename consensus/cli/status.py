@@ -79,11 +79,13 @@ def _table(bank: Survey) -> Iterator[str]:
 
 
 def _row(node: NodeState) -> tuple[str, ...]:
-    history = "" if node.history is None else "whole"
-    if node.history and node.history["filling"]:
+    if node.history is None or node.role == "unformed":
+        history = ""
+    elif node.history["filling"]:
         history = "filling"
-    elif node.history and node.history["missing_slots"]:
-        history = f"lacks {node.history['missing_slots']:,} slots"
+    else:
+        missing = node.history["missing_slots"]
+        history = f"lacks {missing:,} slots" if missing else "whole"
     address, lag = f"{node.host}:{node.port}", "" if node.lag is None else f"{node.lag:,}"
     return str(node.id), address, str(node.life), node.role, lag, history, printable(node.note)
 

@@ -9,8 +9,9 @@ from rich.console import Console
 
 from consensus.cli.shell.commands import Shell
 from consensus.cli.shell.rest import SiteBackend
+from consensus.cli.shell.steering import state_text
 from consensus.client import ClientError, SecretError, UnreachableError
-from consensus.client.site_clusters import Clusters
+from consensus.client.site_clusters import Clusters, ClusterState, Member
 from tests.client.test_shell import PROJECT, Session
 
 RUNNING = {
@@ -107,6 +108,16 @@ def test_client_takes_any_integers_and_names_what_went_wrong(site):
         with pytest.raises(ClientError) as raised:
             clusters.states()
         assert raised.type is error
+
+
+@pytest.mark.parametrize(
+    ("down", "leader", "words"),
+    [(0, 1, "accounts"), (1, 2, "degraded, no vote from node 1"), (0, 0, "stopped")],
+)
+def test_clusters_tells_the_health_as_status_does(down, leader, words):
+    nodes = tuple(Member(id, "down" if id == down else "up", "follower") for id in (1, 2, 3))
+    text = state_text(ClusterState(1, 5, "active", leader=leader, nodes=nodes))
+    assert words in text and (";" in text) == (words != "accounts")
 
 
 @pytest.mark.process

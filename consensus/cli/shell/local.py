@@ -21,8 +21,9 @@ from consensus.client.bank import BankClient
 from consensus.client.errors import ClientError, OperatorError
 from consensus.client.results import VERSION_UNKNOWN
 from consensus.client.seen_versions import SeenVersions
-from consensus.client.site_clusters import ClusterState, Progress, Redistribution
+from consensus.client.site_clusters import ClusterState, Member, Progress, Redistribution
 from consensus.client.statement import Statement
+from consensus.client.survey import survey
 from consensus.course.testset import prints
 from consensus.course.testset.errors import FaultError
 from consensus.course.testset.parser import TestSet
@@ -218,8 +219,20 @@ class LocalBackend:
     async def clusters(self) -> list[ClusterState]:
         with _backend_errors():
             placement = await read_placement(self._admin)
-        sizes = zip(placement.clusters, placement.sizes(), strict=True)
-        return [ClusterState(cluster, accounts, "active") for cluster, accounts in sizes]
+            bank = await survey(self._admin)
+        sizes = dict(zip(placement.clusters, placement.sizes(), strict=True))
+        return [
+            ClusterState(
+                each.id,
+                sizes.get(each.id, 0),
+                "active",
+                leader=each.leader,
+                nodes=tuple(
+                    Member(node.id, "up" if node.votes else "down", node.role) for node in each.nodes
+                ),
+            )
+            for each in bank.clusters
+        ]
 
     async def move(self, accounts: Sequence[range], to: ClusterId) -> Redistribution:
         if to not in self._topology.cluster_by_id:
