@@ -145,16 +145,16 @@ def _differences(file: Topology, bank: Survey, options: dict[str, Any]) -> Itera
         if cluster.id not in present.listed_by_id:
             init = f"{project.command('init')} {command.bank_option(options)}"
             yield f"Cluster {cluster.id} is only in {path}. Start its nodes, and form it: {init}"
-    lacking = [f"cluster {each.id}" for each in present.clusters if each.id not in file.listed_by_id]
-    lacking += [
-        f"that cluster {each.id} is retired" for each in present.retired if each.id in file.cluster_by_id
+    changes = [
+        f"cluster {each.id} was added" for each in present.clusters if each.id not in file.listed_by_id
     ]
+    changes += [f"cluster {each.id} was retired" for each in present.retired if each.id in file.cluster_by_id]
     for node in bank.nodes.values():
         if (planned := file.nodes.get(node.id)) and planned.life < node.life:
-            lacking.append(f"life {node.life} of node {node.id}")
+            changes.append(f"node {node.id} was replaced")
         elif planned and planned.life > node.life:
             yield f"The replacement of node {node.id} is only in {path}. Start it on {planned.host}."
-    if lacking:
+    if changes:
         source = project.shell_path(topology_edit.original(options["topology"]))
         update = f"{project.command('status')} --topology {source} --output {source}"
-        yield f"{path} does not have {listed(lacking)}. To bring {source} up to date: {update}"
+        yield f"{path} is out of date, since {listed(changes)}. To update {source}: {update}"

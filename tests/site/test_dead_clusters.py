@@ -1,5 +1,8 @@
 """What the site does while a cluster without accounts is down, and before it knows where the accounts are."""
 
+import asyncio
+from unittest.mock import AsyncMock, Mock
+
 import pytest
 from msgspec import convert
 
@@ -144,3 +147,21 @@ async def test_the_clusters_are_listed_if_one_retires_during_the_request(nodes, 
     count = clusters._sizes
     monkeypatch.setattr(clusters, "_sizes", count_and_retire)
     assert [row["id"] for row in (await nodes.site.get("/api/clusters/")).json["results"]] == [1, 2]
+
+
+@pytest.mark.parametrize("is_retired", [False, True])
+async def test_a_resize_waits_for_one_that_is_listed_as_over(nodes, monkeypatch, is_retired):
+    from bankweb.orchestration import bank
+    from bankweb.redistribution import resizing
+
+    async def has_earlier_ended(*_):
+        return earlier.done()
+
+    if is_retired:
+        bank._bank().topology = bank.topology().with_retired(1, 3)
+    monkeypatch.setattr(resizing.processes, "fresh_growth", AsyncMock(return_value=Mock(resizing=(1, 3))))
+    monkeypatch.setattr(resizing.growth, "add_in_place_of", has_earlier_ended)
+    resizer = resizing.Resizing()
+    earlier = resizer._task = asyncio.create_task(asyncio.sleep(0))
+    assert await resizer.begin(2, 5, "ann") is is_retired
+    await earlier

@@ -115,7 +115,7 @@ async def test_status_names_what_a_file_lacks_and_writes_the_present_topology(ba
     assert "replacement of node 3 is only in" in (await shown(path, capsys))[3][-1]
     await start_replacement(bank, path, 3)
     code, _, nodes, [advice] = await shown(stale, capsys)
-    assert (code, nodes[3]["port"], nodes[3]["life"]) == (0, 7203, 1) and "life 1 of node 3" in advice
+    assert (code, nodes[3]["port"], nodes[3]["life"]) == (0, 7203, 1) and "node 3 was replaced" in advice
     await shown(stale, capsys, "--output", stale)
     assert stale.read_text() == path.read_text() and (await shown(stale, capsys))[3] == []
 
