@@ -141,7 +141,7 @@ class Room:
         folders = {
             each.name for each in own.parent.glob("node-*") if each.is_dir() and each.stat().st_dev == disk
         }
-        with suppress(FileNotFoundError, msgspec.DecodeError):  # a start reports a damaged list
+        with suppress(OSError, msgspec.DecodeError):  # without the list, all folders count
             listed = msgspec.json.decode((self._incarnation / "clusters.json").read_bytes(), type=ClusterList)
             folders -= {f"node-{node}" for each in listed if each.retired_into for node in each.members}
         return max(1, len(folders))

@@ -103,7 +103,7 @@ def test_add_fill_drain_start_over_and_judge(tmp_path):
         wait_until_ready(bank, 3)
         assert add_cluster(bank, "one")[0] == 409, "that key has added a cluster to the former bank"
         assert add_cluster(bank, "two")[0] == 201
-        command("restore", backup, "--bank", data_dir)
+        command("restore", backup, "--overwrite", "--bank", data_dir)  # the test sets have moved money
         assert bank.rest("GET", f"accounts/{paid['sender']}/")[1]["balance"] == 10 - PAYMENT["amount"]
 
 

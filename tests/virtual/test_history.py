@@ -331,7 +331,7 @@ async def test_the_intact_blocks_of_a_damaged_file_are_kept(bank):
 
 @on_virtual_bank(PAIR)
 async def test_a_file_that_cannot_be_opened_for_a_while_is_kept(bank, monkeypatch):
-    def refuse(path, *_):
+    def refuse(path, *_, **__):
         raise PermissionError(errno.EACCES, "Permission denied")
 
     async with bank.client() as client:
