@@ -302,8 +302,7 @@ async def _confirm_reset(begin: Callable[[], Awaitable[None]]) -> None:
 class SealsLeftBehind(Listener):
     """Frees the nodes that stay sealed, and so serve nobody, after a reset or a restore was interrupted.
 
-    If a reset by the site had already sealed a quorum of every cluster, this completes it. Otherwise it
-    unseals the nodes, unless some node has begun the new incarnation.
+    Like ``unseal``, it finishes a command on which the nodes may have agreed, and withdraws any other.
     """
 
     def __init__(self) -> None:
@@ -319,8 +318,8 @@ class SealsLeftBehind(Listener):
         while hosts.sealed_nodes():
             try:
                 async with _sealing() as sealing:  # refused while the command that has sealed them runs
-                    if begin := await sealing.settle():
-                        await run_logged("site", "reset", {}, partial(_confirm_reset, begin))
+                    for seal, choice, obstacle in await sealing.unseal():
+                        _log.info("%s had left a seal: %s", seal.title, obstacle or f"{choice} is chosen")
             except Problem as problem:
                 _log.info("the nodes stay sealed for now: %s", problem)
             pause_s = min(2 * pause_s, SETTLE_PAUSE_MAX_S)

@@ -1,7 +1,7 @@
-"""Free the nodes that an interrupted reset or restore has sealed, and keep their data.
+"""Free the nodes that an interrupted reset or restore has sealed.
 
-It changes nothing if a node has already carried out that reset or restore. A running site frees such nodes by
-itself.
+If the nodes may already have agreed on that command, it is finished. Otherwise it is withdrawn, and the bank
+keeps its data. A running site does this by itself.
 """
 
 import argparse
@@ -13,6 +13,10 @@ from consensus.client.sealing import Sealing
 from consensus.wording import numbered
 
 TITLE = "An unsealing"
+OUTCOMES = {
+    "begin": "That command is now finished: the bank has begun anew, and its former data are gone.",
+    "withdraw": "It is withdrawn, and the data are kept.",
+}
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -27,18 +31,18 @@ def main(options: dict[str, Any]) -> int:
 async def _unseal(options: dict[str, Any]) -> int:
     async with target_bank.connected(options, what="unseal", title=TITLE) as admin, admin.exclusive(TITLE):
         sealing = Sealing(admin.topology, admin.call, TITLE)
-        obstacles = await sealing.unseal()
+        results = await sealing.unseal()
         if not sealing.nodes:
             await admin.statuses()  # raises if the secret or the release is the cause
             command.print_error("unseal", "no node answers")
             return command.EXIT_FAILED
-    for seal, obstacle in obstacles.items():
+    for seal, choice, obstacle in results:
+        if choice:
+            sys.stdout.write(f"{seal.title} had left a seal. {OUTCOMES[choice]}\n")
         if obstacle:
-            command.print_error("unseal", f"{seal.title} has left a seal, which stays: {obstacle}")
-        else:
-            sys.stdout.write(f"{seal.title} had left a seal. It is withdrawn, and the data are kept.\n")
-    if not obstacles:
+            command.print_error("unseal", f"{seal.title} has left a seal, which stays on some nodes: {obstacle}")
+    if not results:
         sys.stdout.write("No node that answers is sealed.\n")
     if silent := [node for node in admin.topology.nodes if node not in sealing.nodes]:
         sys.stdout.write(f"No answer came from {numbered('node', silent)}; run this again once all are up.\n")
-    return command.EXIT_FAILED if any(obstacles.values()) else 0
+    return command.EXIT_FAILED if any(each.obstacle for each in results) else 0

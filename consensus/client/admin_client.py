@@ -87,7 +87,6 @@ class AdminClient:
             if self.bank:
                 self._heard.forget()
             self.bank = bank
-        self._heard.go_back_to(max(each.incarnation for each in self._welcomes.values()))
         for each in present:
             if each.affiliation.bank == bank and self._heard.hear(
                 each.incarnation, each.clusters, each.places
@@ -147,9 +146,11 @@ class AdminClient:
         """Send the command ``name`` to one node and return the body of its reply.
 
         Raises:
-            KeyError: the topology has no such node.
+            OperatorError: the topology has no such node.
             TimeoutError, ConnectionError, OperatorError: see :meth:`Operator.call`.
         """
+        if node not in self._operators:
+            raise OperatorError("this command's topology file lacks that node")
         return await self._operators[node].call(name, timeout_s=timeout_s, **args)
 
     async def ask(

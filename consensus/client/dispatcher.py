@@ -463,16 +463,6 @@ class Dispatcher:
     # --- changes of the bank ----------------------------------------------
 
     def _on_welcome(self, link: NodeLink, welcome: Welcome) -> None:
-        """Take note of the incarnation and the list of clusters that a node reports.
-
-        If all nodes that had reported the latest incarnation have lost their disks, an earlier incarnation
-        may go on. The client then returns to that one.
-        """
-        self._incarnation_by_node[link.node.id] = welcome.incarnation
-        if 0 < (latest := max(self._incarnation_by_node.values())) < self.incarnation:
-            self.incarnation = latest
-            self._heard.go_back_to(latest)
-            self._reset()
         if self._heard.hear(welcome.incarnation, welcome.clusters, welcome.places):
             self._follow(self._heard.topology)
 

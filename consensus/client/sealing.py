@@ -3,15 +3,16 @@
 1. *Ask* the nodes for their incarnations and seals. Each answer has a *ticket*, which expires if the node
    restarts, changes its state or is asked again.
 2. *Seal* the nodes, quoting these tickets, and ask again. If too few still hold the seal, withdraw it.
-3. Tell the nodes to *begin*. A node that misses this follows the first peer that has begun.
+3. Propose "begin" in ballot 0 of the seal's Paxos.
+4. Once that is chosen, tell the nodes to *begin*. A node that misses this follows a peer that has begun.
 
-If a command ends before a node has begun, another one can withdraw its seal.
+If a command ends early, :meth:`Sealing.unseal` finds or makes the choice in a later ballot.
 """
 
 import asyncio
 import secrets
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -19,10 +20,10 @@ from consensus import project
 from consensus.client.errors import ClientError, OperatorError
 from consensus.protocol import seals
 from consensus.protocol.cluster_list import ClusterList, HeardList, merged
-from consensus.protocol.seals import Seal, Standing
+from consensus.protocol.seals import Choice, Seal, Standing
 from consensus.protocol.shape import difference, shape_of
 from consensus.protocol.topology import Cluster, Topology
-from consensus.protocol.types import NodeId, majority
+from consensus.protocol.types import AccountId, NodeId, Slot, majority
 from consensus.wording import numbered
 
 ASK_TIMEOUT_S: Final = 5.0
@@ -46,8 +47,17 @@ class NoQuorumError(OperatorError):
 class UnconfirmedError(OperatorError):
     """Too few nodes have confirmed the start of a new incarnation, or the withdrawal of its seal.
 
-    Either the incarnation has begun, or nodes keep their data and stay stopped until the seal is withdrawn.
+    Either the incarnation has begun, or nodes keep their data and stay stopped until ``unseal`` has run.
     """
+
+
+class GivenIds(msgspec.Struct, frozen=True):
+    """The highest account id that a node had applied at ``slot``, and the openings in its log after that."""
+
+    last_account: AccountId = 0
+    slot: Slot = 0
+    ahead: tuple[tuple[Slot, str, int], ...] = ()
+    """The slot, the transaction and the number of accounts of each opening."""
 
 
 class Answer(Standing, frozen=True, kw_only=True):
@@ -59,6 +69,7 @@ class Answer(Standing, frozen=True, kw_only=True):
     members: str
     shape: dict[str, str]
     lease_ms: float
+    given_ids: GivenIds = GivenIds()
     node: NodeId | None = None
 
     def is_from(self, node: NodeId) -> bool:
@@ -67,6 +78,14 @@ class Answer(Standing, frozen=True, kw_only=True):
 
 
 type Answers = Mapping[NodeId, Answer]
+
+
+class Settled(NamedTuple):
+    """What has become of a seal. If ``obstacle`` is not empty, it says why some nodes stay sealed."""
+
+    seal: Seal
+    choice: Choice | None
+    obstacle: str = ""
 
 
 class Sealing:
@@ -81,8 +100,12 @@ class Sealing:
         self.id = secrets.token_hex(8)
         self.nodes = list(topology.nodes)
         """The nodes that have answered every round of requests so far."""
-        self.when_sealed: Callable[[], Awaitable[None]] | None = None
-        """A last check, run once the nodes are sealed. If it raises OperatorError, the seal is withdrawn."""
+        self.when_sealed: Callable[[Answers], None] = lambda holders: None
+        """A last check of the sealed quorums' answers. If it raises OperatorError, the seal is withdrawn."""
+        self.seal: Seal | None = None
+        """The seal of this command, from the moment when a node may have it."""
+        self.choice: Choice | None = None
+        """The choice for that seal, once this command knows it."""
         self.topology = self._file = topology
         """The topology from the file, updated with the bank's own list of clusters once nodes have answered.
 
@@ -91,8 +114,8 @@ class Sealing:
         self.adopted: ClusterList = ()
         """Retired clusters that a restore adds to the bank's list of clusters."""
         self._heard, self._asked = HeardList(topology), set(self.nodes)
-        self._witnesses: set[NodeId] = set()
-        """Nodes of retired clusters that are asked too, because some node has a seal that names them."""
+        self._acceptors: ClusterList = ()
+        """The clusters of the seal that is being settled. The bank may have retired or forgotten some."""
         self._call, self._title, self._ask_timeout_s = call, title, ask_timeout_s
         self._lives = {node.id: node.life for node in topology.nodes.values() if node.life}
         self._reasons: dict[NodeId, str] = {}
@@ -108,7 +131,8 @@ class Sealing:
                 f"node {answers[asked].node} answers at the address that this command's topology has for "
                 f"node {asked}; use the bank's present file"
             )
-        shape = shape_of(self._file) | shape_of(self.topology)  # the file may have clusters to add
+        named = self._file.with_clusters(merged(self._file.listed, self._acceptors))
+        shape = shape_of(named) | shape_of(self.topology)  # the file may have clusters to add
         if misfits := [node for node, answer in answers.items() if difference(answer.shape, shape)]:
             raise OperatorError(
                 f"{numbered('node', misfits)} started with another topology than this command "
@@ -131,8 +155,7 @@ class Sealing:
         answers: dict[NodeId, Answer] = {}
         nodes = self.nodes
         while nodes:
-            replies = await self._send("formation", self._ask_timeout_s, {node: {} for node in nodes})
-            answers |= {node: msgspec.convert(each, Answer, str_keys=True) for node, each in replies.items()}
+            answers |= _answers(await self._send("formation", self._ask_timeout_s, {n: {} for n in nodes}))
             if len(banks := {answer.bank for answer in answers.values()} - {""}) > 1:
                 raise OperatorError(
                     f"nodes of the banks {' and '.join(sorted(banks))} answer; nothing was done"
@@ -144,7 +167,8 @@ class Sealing:
             self._asked.update(nodes)
         retired = {node for cluster in self.topology.retired for node in cluster.members}
         # Another node may have been given the address of a retired one.
-        retired -= {node for node in self._witnesses & answers.keys() if answers[node].is_from(node)}
+        acceptors = {node for cluster in self._acceptors for node in cluster.members}
+        retired -= {node for node in acceptors & answers.keys() if answers[node].is_from(node)}
         return {node: answer for node, answer in answers.items() if node not in retired}
 
     def _life_of(self, node: NodeId) -> int:
@@ -167,25 +191,19 @@ class Sealing:
             )
 
     def _describe(self, missing: list[NodeId]) -> str:
-        first = (self._file.listed_nodes | self.topology.listed_nodes)[missing[0]]
+        known = (*self._acceptors, *self._file.listed, *self.topology.listed)
+        first = {node.id: node for cluster in known for node in cluster.nodes}[missing[0]]
         reason = self._reasons.get(first.id, "it has restarted, or another command has interfered")
         return f"{numbered('node', missing)} cannot take part (node {first.id} on {first.host}: {reason})"
 
     async def begin(
-        self,
-        answers: Answers,
-        number: int,
-        *,
-        has_upload: bool = False,
-        hold_s: float = 0.0,
-        counted: Collection[NodeId] | None = None,
+        self, answers: Answers, number: int, *, has_upload: bool = False, hold_s: float = 0.0
     ) -> None:
         """Seal the nodes that have just given ``answers``, and begin incarnation ``number``.
 
         Args:
             has_upload: whether the nodes begin with what was uploaded under :attr:`id`.
             hold_s: for how long the new incarnation holds no election.
-            counted: the nodes among which the quorums must be, if not among all.
 
         Raises:
             NoQuorumError, UnconfirmedError, and OperatorError as in :meth:`ask`
@@ -195,33 +213,45 @@ class Sealing:
         asked = [node for cluster in clusters for node in cluster.members if node in answers]
         lives, ids = tuple(self._lives.items()), tuple(cluster.id for cluster in clusters)
         listed = merged(self.topology.listed, self.adopted)
-        seal = Seal(number, self.id, self._title, has_upload, False, lives, ids, listed)
+        seal = Seal(number, self.id, self._title, has_upload, False, lives, ids, listed, is_voted_on=True)
+        self.seal = seal
         self.nodes = await self.put_seal(seal, {node: answers[node] for node in asked})
         try:
-            if self.when_sealed is not None:
-                await self.when_sealed()
             holders = await self._confirm()
-            self.require_quorums(
-                {n: holders[n] for n in holders if counted is None or n in counted}, clusters
-            )
+            self.require_quorums(holders, clusters)
+            self.when_sealed(holders)
         except OperatorError as error:
-            if missing := await self._withdraw(self.id, asked):
+            self.choice = "withdraw"  # it needs no vote, since nobody has proposed "begin"
+            if missing := await self._withdraw(seal, asked):
                 raise UnconfirmedError(
                     f"no node has begun anew, but some may stay sealed: {self._describe(missing)}. Start "
                     f"what is missing. `{project.command('unseal')}` then frees them, and keeps their data"
                 ) from error
             raise
-        if len(holders) < sum(len(cluster.members) for cluster in clusters):  # a leader may have a lease
-            await asyncio.sleep(max(answer.lease_ms for answer in holders.values()) / 1e3)
-        start = {"id": self.id, "hold_ms": 1_000 * hold_s}
-        begun = await self.send("begin", dict.fromkeys(holders, start))
-        for cluster in clusters:
-            missing = [node for node in cluster.members if node not in begun]
-            if len(cluster.members) - len(missing) < majority(len(cluster.members)):
-                raise UnconfirmedError(
-                    f"cluster {cluster.id} may or may not have begun anew: {self._describe(missing)}. Start "
-                    f"what is missing. If no node has begun, `{project.command('unseal')}` then frees them"
-                )
+        acceptors = [cluster.members for cluster in clusters]
+        accepted = await self._vote(seal, holders, 0, "begin")
+        if not seals.is_chosen("begin", acceptors, accepted):
+            raise UnconfirmedError(
+                f"it is open whether the bank begins anew: {self._lacking(clusters, accepted)}. Start what "
+                f"is missing. `{project.command('unseal')}` then finishes this command or withdraws it"
+            )
+        self.choice = "begin"
+        if obstacle := await self._announce_beginning(seal, clusters, holders, hold_s):
+            raise UnconfirmedError(
+                f"the bank will begin anew, but {obstacle}. Start what is missing. If nodes stay sealed, "
+                f"`{project.command('unseal')}` finishes this command"
+            )
+
+    def _lacking(self, clusters: Iterable[Cluster], present: Collection[NodeId]) -> str:
+        """Describe the nodes that are missing in clusters without a ``present`` majority; "" if none are."""
+        missing = [
+            node
+            for cluster in clusters
+            if sum(node in present for node in cluster.members) < majority(len(cluster.members))
+            for node in cluster.members
+            if node not in present
+        ]
+        return self._describe(missing) if missing else ""
 
     async def put_seal(self, seal: Seal, answers: Answers) -> list[NodeId]:
         """Send ``seal`` to the nodes that gave ``answers``. Returns the nodes that have taken it."""
@@ -242,73 +272,72 @@ class Sealing:
         holders = await self.ask()
         return {node: answer for node, answer in holders.items() if answer.seal(self.id)}
 
-    async def _withdraw(self, id: str, nodes: Collection[NodeId]) -> list[NodeId]:
-        """Tell ``nodes`` to drop the seal ``id``. Returns those that did not confirm that they have."""
-        replies = await self._send("unseal", self._ask_timeout_s, {node: {"id": id} for node in nodes})
+    async def _vote(self, seal: Seal, answers: Answers, ballot: int, choice: Choice | None) -> Answers:
+        """Have nodes promise ``ballot``, or accept ``choice`` in it. Returns the answers of those that do."""
+        request = {"seal": msgspec.to_builtins(seal), "ballot": ballot, "choice": choice}
+        return _answers(await self.send("vote", {n: request | {"ticket": answers[n].ticket} for n in answers}))
+
+    async def _announce_beginning(
+        self, seal: Seal, clusters: Collection[Cluster], answers: Answers, hold_s: float = 0.0
+    ) -> str:
+        """Tell the nodes that gave ``answers`` that "begin" is chosen. Returns what keeps a cluster stopped."""
+        members = [node for cluster in clusters for node in cluster.members]
+        if not all(node in answers and answers[node].seal(seal.id) for node in members):
+            # A leader that has missed the seal may still have a lease.
+            await asyncio.sleep(max(answer.lease_ms for answer in answers.values()) / 1e3)
+        start = {"id": seal.id, "hold_ms": 1_000 * hold_s}
+        return self._lacking(clusters, await self.send("begin", dict.fromkeys(answers, start)))
+
+    async def _withdraw(self, seal: Seal, nodes: Collection[NodeId]) -> list[NodeId]:
+        """Tell ``nodes`` that "withdraw" is chosen. Returns those that did not confirm."""
+        request = {"id": seal.id, "number": seal.number}
+        replies = await self._send("unseal", self._ask_timeout_s, dict.fromkeys(nodes, request))
         return [node for node in nodes if node not in replies]
 
-    async def settle(self) -> Callable[[], Awaitable[None]] | None:
-        """Withdraw the seals that interrupted commands have left, as :meth:`unseal` does.
+    async def unseal(self) -> list[Settled]:
+        """Finish or withdraw the commands that have left seals. The caller has claimed the bank.
 
-        But if an earlier run of this same reset has sealed a quorum of every cluster, return a function that
-        finishes that run instead. A run with fewer seals is never finished, since the bank may have been
-        serving ever since.
+        The latest seal comes first. If its incarnation begins, the earlier seals end with the old one.
         """
-        seen, answers = await self._find_seals()
-        if seen and seen[-1].title == self._title:
-            holders = {node: answer for node, answer in answers.items() if answer.seal(seen[-1].id)}
-            if all(seals.is_quorum(cluster.members, holders) for cluster in self.topology.clusters):
-                return lambda: self.begin(answers, seals.next_number(answers.values()), counted=holders)
-        await self._withdraw_all(seen, answers)
-        return None
+        found = {seal.id: seal for answer in (await self.ask()).values() for seal in answer.seals}
+        results = []
+        for seal in sorted(found.values(), reverse=True):
+            results.append(await self.settle(seal))
+            if results[-1].choice == "begin":
+                break
+        return results
 
-    async def unseal(self) -> dict[Seal, str]:
-        """Withdraw the seals of commands that no node has begun. The caller has claimed the bank.
-
-        Returns each seal that was found, with the reason why it stays; that is empty if it was withdrawn.
-        """
-        return await self._withdraw_all(*await self._find_seals())
-
-    async def _find_seals(self) -> tuple[list[Seal], Answers]:
-        """The seals that the nodes hold, and the nodes' answers in a second round of asking.
-
-        Asking again invalidates the nodes' earlier tickets, so that no further node can take these seals.
-        """
-        seen = {seal for answer in (await self.ask()).values() for seal in answer.seals}
-        named = {id for seal in seen for id in seal.clusters}
-        self._witnesses = {n for each in self.topology.retired if each.id in named for n in each.members}
-        self.nodes = sorted({*self.nodes, *self._witnesses})
-        return sorted(seen), await self.ask()
-
-    async def _withdraw_all(self, seen: list[Seal], answers: Answers) -> dict[Seal, str]:
-        obstacles = {seal: await self._rule_out(seal, answers) for seal in seen}
-        for seal in [seal for seal in seen if not obstacles[seal]]:
-            if missing := await self._withdraw(seal.id, answers):
-                obstacles[seal] = self._describe(missing)
-        return obstacles
-
-    async def _rule_out(self, seal: Seal, answers: Answers) -> str:
-        """Make sure that no node ever begins the seal's incarnation.
-
-        Returns "" on success, and otherwise a text that says why this is not possible now.
-        """
-        listed = self.topology.listed
-        if any(seals.can_show_void(seal, c) and seals.is_void(seal, c.members, answers) for c in listed):
-            return ""
-        clusters = [cluster for cluster in listed if cluster.id in seal.clusters]
+    async def settle(self, seal: Seal) -> Settled:
+        """Find or make the choice for ``seal``, and tell the nodes."""
         if seal.joins:
-            return "it adds a cluster, and has stopped no other; run that command again"
-        if not clusters or len(clusters) < len(seal.clusters):
-            return "it names a cluster that this command's topology lacks"
+            return Settled(seal, None, "it adds a cluster, and has stopped no other; run that command again")
+        by_id = self.topology.listed_by_id | {cluster.id: cluster for cluster in seal.listed}
+        clusters = self._acceptors = tuple(by_id[id] for id in seal.clusters if id in by_id)
+        if not clusters or len(clusters) < len(seal.clusters):  # a seal of release 0.11 has no list
+            return Settled(seal, None, "it names a cluster that this command's topology lacks")
         members = [node for cluster in clusters for node in cluster.members]
-        if not seals.is_revocable(seal, members, answers):
-            if missing := [node for node in members if node not in answers]:
-                return f"every node must show that it has not begun anew, but {self._describe(missing)}"
-            return "a node has begun anew, and the others follow once they are connected to it"
-        arguments = {node: {"ticket": answers[node].ticket, "number": seal.number} for node in members}
-        revoked = await self._send("revoke", self._ask_timeout_s, arguments)
-        missing = [node for node in members if node not in revoked]
-        return self._describe(missing) if missing else ""
+        self.nodes = sorted({*self.nodes, *members})
+        answers = await self.ask()
+        choice = seals.known_choice(seal, answers.values()) or await self._choose(seal, clusters, answers)
+        if choice == "begin":
+            return Settled(seal, choice, await self._announce_beginning(seal, clusters, answers))
+        if choice == "withdraw":
+            missing = await self._withdraw(seal, answers)
+            return Settled(seal, choice, self._describe(missing) if missing else "")
+        silent = [node for node in members if node not in answers]
+        obstacle = "too many nodes have lost their disks, or another command has interfered"
+        return Settled(seal, None, self._describe(silent) if silent else obstacle)
+
+    async def _choose(self, seal: Seal, clusters: Iterable[Cluster], answers: Answers) -> Choice | None:
+        """Run one ballot of the seal's Paxos. Returns None if too few nodes take part."""
+        acceptors = [cluster.members for cluster in clusters]
+        ballot = 1 + max((answer.vote(seal.id).promised for answer in answers.values()), default=0)
+        asked = {node: answers[node] for node in seals.to_ask(seal, acceptors, answers)}
+        promised = await self._vote(seal, asked, ballot, None)
+        choice = seals.proposal(acceptors, {node: answer.vote(seal.id) for node, answer in promised.items()})
+        if choice and seals.is_chosen(choice, acceptors, await self._vote(seal, promised, ballot, choice)):
+            return choice
+        return None
 
     async def _send(
         self, name: str, timeout_s: float, arguments: Mapping[NodeId, Mapping[str, Any]]
@@ -322,3 +351,7 @@ class Sealing:
 
         replies = zip(arguments, await asyncio.gather(*map(send, arguments)), strict=True)
         return {node: reply for node, reply in replies if reply is not None}
+
+
+def _answers(replies: Mapping[NodeId, Any]) -> dict[NodeId, Answer]:
+    return {node: msgspec.convert(reply, Answer, str_keys=True) for node, reply in replies.items()}

@@ -149,13 +149,6 @@ class Peers:
             if objection := self._owner.membership.objection(welcome):
                 self.wires[node].turn_away(objection)
 
-    def redial(self) -> None:
-        """Close all connections and dial again, so that new Welcomes replace the peers' earlier ones."""
-        self._welcomes.clear()
-        for wire in list(self.wires.values()):
-            wire.on_frame = lambda incarnation, messages: None
-            wire.close(reason="dialling anew")
-
     def repeat_welcomes(self) -> None:
         """Pass each peer's latest Welcome to ``owner.follow`` again.
 

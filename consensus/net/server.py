@@ -86,6 +86,9 @@ class ServerOwner(Protocol):
     def begun_by(self) -> str: ...
 
     @property
+    def withdrawn(self) -> dict[str, int]: ...
+
+    @property
     def lives(self) -> dict[NodeId, int] | None: ...
 
     def learn_places(self, places: Iterable[Place]) -> None: ...
@@ -416,6 +419,7 @@ class Server:
                 affiliation=self._owner.membership.affiliation,
                 begun_by=self._owner.begun_by,
                 lives=self._owner.lives,
+                withdrawn=self._owner.withdrawn,
             )
         )
 

@@ -91,13 +91,6 @@ class Membership:
         return self._is_majority(with_data) or (bool(with_data) and self._is_everybody(nameless))
 
     @property
-    def shares_incarnation_with_majority(self) -> bool:
-        alike = {
-            node for node, answer in self._answers.items() if answer.incarnation == self._node.incarnation
-        }
-        return len({self._me, *alike}.intersection(self._members)) >= majority(len(self._members))
-
-    @property
     def trouble(self) -> str:
         """Why this node cannot join the other members, judging by their answers; empty if it can."""
         answers = [self._answers[node] for node in self._members if node in self._answers]

@@ -37,7 +37,7 @@ from consensus.protocol import codec, topology_hosts
 from consensus.protocol.faults import LINK_ARGUMENTS, NODE_ACTIONS, LinkFault, Tampering
 from consensus.protocol.messages.control import Command, CommandReply
 from consensus.protocol.messages.entries import Enrol
-from consensus.protocol.seals import Seal, Standing
+from consensus.protocol.seals import Choice, Seal, Standing, with_vote
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import NodeId
 from consensus.storage.breakable_files import BreakableFiles
@@ -58,7 +58,7 @@ The limit lets elections resume even if the operator crashes.
 REPLY_BYTES_MAX: Final = codec.FRAME_BYTES_MAX - 1_024
 """Maximum size of an encoded reply, chosen so that it fits into one websocket frame."""
 CLAIMED_COMMANDS: Final = frozenset(
-    ("snapshot", "snapshot_rows", "restore", "restore_history", "pause_openings", "seal", "revoke", "stop")
+    ("snapshot", "snapshot_rows", "restore", "restore_history", "pause_openings", "seal", "vote", "stop")
 )
 """The commands that are refused while another connection has claimed the node for its exclusive use.
 
@@ -99,9 +99,9 @@ class Operated(Protocol):
     def skew_clock(self, offset_ms: float) -> None: ...
     def stop(self) -> None: ...
     def relabel(self, label: Label) -> None: ...
-    def set_seals(self, seals: tuple[Seal, ...]) -> None: ...
+    def store_seals(self, new: Standing) -> None: ...
     def hear_of(self, incarnation: int, id: str) -> None: ...
-    def revoke_seals(self, number: int) -> None: ...
+    def withdraw(self, id: str, number: int) -> None: ...
     def is_sure_of_origin(self) -> bool: ...
 
 
@@ -109,20 +109,19 @@ class _Args(msgspec.Struct, forbid_unknown_fields=True):
     """The base of the argument structs. Commands without arguments use it directly."""
 
 
-class _TicketArgs(_Args):
+class _SealArgs(_Args):
     ticket: str
-
-
-class _RevokeArgs(_TicketArgs):
-    number: Annotated[int, msgspec.Meta(ge=1, lt=2**53)]
-
-
-class _SealArgs(_TicketArgs):
     seal: Seal
+
+
+class _VoteArgs(_SealArgs):
+    ballot: Annotated[int, msgspec.Meta(ge=0, lt=2**53)]
+    choice: Choice | None = None  # without it, the node only promises
 
 
 class _UnsealArgs(_Args):
     id: CommandId
+    number: Annotated[int, msgspec.Meta(ge=1, lt=2**53)]
 
 
 class _EnrolArgs(_Args):
@@ -306,12 +305,6 @@ class CommandHandler:
         self._upload: tuple[str, StateReader] | None = None
         self._restored_history = RestoredHistory()
         self._claim: _Claim | None = None
-        self._may_begin: set[str] = set()
-        """The ids of the resets and restores that have sealed this node, and may tell it to ``begin`` anew.
-
-        Revoking the seals empties the set. The set is kept only in memory, so that a restart cannot undo
-        that.
-        """
         self._answering: set[asyncio.Task[None]] = set()
         self._commands: dict[str, tuple[type[msgspec.Struct], Callable[[Any, Wire], Any]]] = {
             "status": (_Args, lambda args, wire: node.status()),
@@ -323,8 +316,8 @@ class CommandHandler:
             "stop": (_Args, lambda args, wire: node.stop()),
             "formation": (_Args, self._formation),
             "seal": (_SealArgs, self._seal),
-            "revoke": (_RevokeArgs, self._revoke),
-            "unseal": (_UnsealArgs, self._unseal),
+            "vote": (_VoteArgs, self._vote),
+            "unseal": (_UnsealArgs, lambda args, wire: node.withdraw(args.id, args.number)),
             "begin": (_BeginArgs, self._begin),
             "enrol": (_EnrolArgs, self._enrol),
             "claim": (_ClaimArgs, self._take_claim),
@@ -467,11 +460,9 @@ class CommandHandler:
         if self._claim is None or self._claim.owner == args.owner:  # a restart has ended the claim
             self._end_claim()
 
-    def _pause_openings(self, args: _Args, wire: Wire) -> dict[str, Any]:
-        """Stop opening accounts until the claim on this node ends, and report the ids given out so far."""
-        replica = self._node.replica
-        replica.admission.openings.is_paused = self._claim is not None
-        return {"incarnation": replica.incarnation, **inspect.given_ids(replica)}
+    def _pause_openings(self, args: _Args, wire: Wire) -> None:
+        """Stop opening accounts until the claim on this node ends."""
+        self._node.replica.admission.openings.is_paused = self._claim is not None
 
     def _end_claim(self) -> None:
         self._node.replica.admission.openings.is_paused = False
@@ -497,50 +488,46 @@ class CommandHandler:
             "members": topology_hosts.fingerprint(node.file),
             "shape": node.folder.label.shape,
             "lease_ms": node.topology.timings.election_min_ms if node.topology.lease else 0,
+            "given_ids": inspect.given_ids(node.replica),
         }
 
     def _seal(self, args: _SealArgs, wire: Wire) -> None:
-        node, seal = self._node, args.seal
-        msgspec.convert(seal.id, CommandId)
-        self._require_ticket(args.ticket)
-        if not node.incarnation < seal.number < 2**53:
-            raise CommandError(f"incarnation {seal.number} cannot follow {node.incarnation}")
+        node, seal = self._node, self._checked_seal(args)
         if seal.has_upload and not node.folder.has_upload(seal.id):
             raise CommandError("this node lacks the uploaded state")
         if seal.bank and node.folder.label.bank not in ("", seal.bank):
             raise CommandError(f"this node is of bank {node.folder.label.bank}; empty its folder")
         if seal.bank:
             node.relabel(replace(node.folder.label, bank=seal.bank, proposal=""))
-        node.set_seals((*node.folder.seals, seal))
-        self._may_begin = {seal.id, *filter(node.standing.seal, self._may_begin)}
+        node.store_seals(replace(node.standing, seals=(*node.folder.seals, seal)))
 
-    def _require_ticket(self, ticket: str) -> None:
-        if not ticket or ticket != self._node.ticket:
+    def _checked_seal(self, args: _SealArgs) -> Seal:
+        node, seal = self._node, args.seal
+        msgspec.convert(seal.id, CommandId)
+        if not args.ticket or args.ticket != node.ticket:
             raise CommandError("this node has restarted since it was asked, or another command interfered")
+        if not node.incarnation < seal.number < 2**53:
+            raise CommandError(f"incarnation {seal.number} cannot follow {node.incarnation}")
+        return seal
 
-    def _revoke(self, args: _RevokeArgs, wire: Wire) -> None:
-        """Revoke this node's seals, so that no delayed message can start the reset or restore they were for.
-
-        From now on, the node begins such an incarnation only if a peer shows, on a new connection, that it
-        has begun it.
-        """
-        self._require_ticket(args.ticket)
-        self._may_begin.clear()
-        self._node.revoke_seals(args.number)
-
-    def _unseal(self, args: _UnsealArgs, wire: Wire) -> None:
+    def _vote(self, args: _VoteArgs, wire: Wire) -> dict[str, Any]:
+        """Promise or accept a ballot of a seal's Paxos, and reply as to ``formation``."""
         node = self._node
-        node.ticket = ""  # the seal may still be on its way
-        if node.standing.seal(args.id):
-            node.set_seals(tuple(seal for seal in node.folder.seals if seal.id != args.id))
+        new = with_vote(node.standing, self._checked_seal(args), args.ballot, args.choice)
+        if new is None:
+            raise CommandError("this node has lost its disk, or another command interfered")
+        if new.seals != node.folder.seals:
+            node.folder.discard_uploads()  # without the seal, an upload may be incomplete
+        node.store_seals(new)
+        return self._formation(args, wire)
 
     def _begin(self, args: _BeginArgs, wire: Wire) -> None:
+        """Learn that "begin" is chosen for the seal ``args.id``, or that the addition of its cluster counts."""
         node = self._node
-        seal = node.standing.seal(args.id)
-        if seal and (seal.joins or seal.id in self._may_begin):
+        if seal := node.standing.seal(args.id):
             node.hear_of(seal.number, seal.id)
         if node.folder.begun_by != args.id:
-            raise CommandError("this node has lost that command's seal, holds a later one, or has restarted")
+            raise CommandError("this node has lost that command's seal, or holds a later one")
         if args.hold_ms:
             self._hold(args.hold_ms)
 

@@ -53,7 +53,7 @@ from consensus.protocol.messages.client import (
 )
 from consensus.protocol.messages.control import FEATURE_LEVEL, Place, Welcome
 from consensus.protocol.messages.paxos import PreVote
-from consensus.protocol.seals import Role, Seal, Standing, role_in
+from consensus.protocol.seals import Role, Seal, Standing, role_in, with_withdrawal
 from consensus.protocol.topology import Node as Address
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import ClusterId, NodeId
@@ -201,14 +201,8 @@ class Node:
         return not (self.replica.applied or self._has_first_state)
 
     def is_sure_of_origin(self) -> bool:
-        """Whether this node's origin is final, so that the site can tell from it which payments were undone.
-
-        It is not final while only a few nodes have begun a reset, since that reset may still be withdrawn.
-        """
-        if self.replica.acceptor.learner or self.has_placeholder_state():
-            return False
-        first_slot = self.replica.machine.state.origin.last_inherited_slot() or 1  # a fold may skip slot 1
-        return self.replica.applied > first_slot or self.membership.shares_incarnation_with_majority
+        """Whether this node has its cluster's origin, from which the site tells which payments were undone."""
+        return not (self.replica.acceptor.learner or self.has_placeholder_state())
 
     @property
     def waits_for_formation(self) -> bool:
@@ -452,6 +446,8 @@ class Node:
 
     def follow(self, welcome: Welcome) -> None:
         if not self.faults.failed and not self._seeks_its_bank():
+            for id, number in welcome.withdrawn.items():
+                self.withdraw(id, number)
             is_from_member = welcome.node in self.replica.ctx.others
             lives = welcome.lives if is_from_member else None
             self.hear_of(welcome.incarnation, welcome.begun_by, lives, welcome.clusters)
@@ -460,16 +456,6 @@ class Node:
             is_later = is_retired and self.incarnation < welcome.incarnation
             if self.incarnation and (self.incarnation == welcome.incarnation or is_later):
                 self._store_list(welcome.clusters)
-
-    def revoke_seals(self, number: int) -> None:
-        """Make sure that a withdrawn reset or restore can no longer begin its incarnation, ``number``.
-
-        A peer may have begun that incarnation and then lost its disk, while its messages are still in flight.
-        So this node records that ``number`` must not be used again, and reconnects to its peers to discard
-        such messages.
-        """
-        self.relabel(replace(self.label, revoked=max(self.label.revoked, number)))
-        self._peers.redial()
 
     @property
     def lives(self) -> dict[NodeId, int] | None:
@@ -626,7 +612,7 @@ class Node:
         state = "failed" if self.faults.failed else "up"
         return {
             "sealed": title,
-            "note": f"{title} has sealed this node, which keeps its data. {remedy}",
+            "note": f"{title} has sealed this node, which still has its data. {remedy}",
             "state": state,
             "role": "learner",
             "established": False,
@@ -694,16 +680,31 @@ class Node:
     @property
     def standing(self) -> Standing:
         folder, votes = self.folder, not self.replica.acceptor.learner
-        return Standing(self.incarnation, votes, folder.seals, folder.clusters, folder.label.revoked)
+        return Standing(
+            self.incarnation, votes, folder.seals, folder.clusters, folder.seal_votes, folder.begun_by
+        )
 
-    def set_seals(self, seals: tuple[Seal, ...]) -> None:
-        """Store the seals durably, and halt or resume the replica accordingly.
+    @property
+    def withdrawn(self) -> dict[str, int]:
+        return {vote.id: vote.number for vote in self.folder.seal_votes if vote.is_withdrawn}
+
+    def withdraw(self, id: str, number: int) -> None:
+        """Store that the seal ``id`` is withdrawn, drop it and its upload, and tell the peers."""
+        before = self.standing
+        if (after := with_withdrawal(before, id, number)) != before:
+            self.store_seals(after)
+            self._server.announce()
+            if before.seal(id):
+                self.folder.discard_uploads()
+
+    def store_seals(self, new: Standing) -> None:
+        """Store the seals of ``new`` and its votes on seals, and halt or resume the replica accordingly.
 
         After a StorageError the node stops, since it no longer knows which seals are on its disk.
         """
         self.ticket = ""
         try:
-            self.folder.store_seals(seals)
+            self.folder.store_seals(new.seals, new.seal_votes)
         except StorageError as error:
             self.disk_failed(error)
             raise

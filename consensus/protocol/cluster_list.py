@@ -68,15 +68,6 @@ class HeardList:
         )
         return self.topology != former
 
-    def go_back_to(self, incarnation: int) -> None:
-        """Return to the earlier ``incarnation``, and forget the list of clusters that came from a later one.
-
-        Call this when no node reports the later incarnation any more: its reset or restore may have been
-        withdrawn.
-        """
-        if 0 < incarnation < self._incarnation:
-            self._incarnation, self._clusters = incarnation, ()
-
     def _placed(self, node: Node) -> Node:
         place = self._places.get(node.id)
         return (

@@ -1,9 +1,10 @@
 """The rules by which a bank begins an incarnation. docs/protocol/incarnations.md explains them.
 
 A *command* is one run of a program that begins an incarnation, such as a reset or a restore. A node gives a
-*ticket* to each command that asks it, and takes a seal only with the latest ticket.
+*ticket* to each command that asks it, and takes a seal or votes on one only with the latest ticket. For each
+seal, one single-decree Paxos chooses whether its incarnation begins, or the seal is withdrawn.
 
-Nodes (``node/runtime.py``), commands (``client/sealing.py``) and the exhaustive search
+Nodes (``node/operator.py``), commands (``client/sealing.py``) and the exhaustive search
 (``simulation/seal_search.py``) all decide by these functions.
 """
 
@@ -11,9 +12,12 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import Literal
 
 import msgspec
+from msgspec.structs import replace
 
 from consensus.protocol.topology import Cluster
 from consensus.protocol.types import ClusterId, NodeId, majority
+
+type Choice = Literal["begin", "withdraw"]
 
 
 class Seal(msgspec.Struct, frozen=True, order=True):
@@ -33,7 +37,7 @@ class Seal(msgspec.Struct, frozen=True, order=True):
     lives: tuple[tuple[NodeId, int], ...] = ()
     """The highest life of each replaced node that the command has heard of."""
     clusters: tuple[ClusterId, ...] = ()
-    """The clusters that the command must stop."""
+    """The clusters that the command must stop. Their members are the acceptors of this seal's Paxos."""
     listed: tuple[Cluster, ...] = ()
     """The list of clusters with which the incarnation begins."""
     bank: str = ""
@@ -42,6 +46,23 @@ class Seal(msgspec.Struct, frozen=True, order=True):
     Other nodes learn the identity from a majority of all nodes. That could fail here, since the new nodes may
     outnumber those that have it.
     """
+    is_voted_on: bool = False
+    """False in a seal of release 0.12 or earlier, whose command began without a vote."""
+    is_late: bool = False
+    """Whether this node had missed the seal, and took it only when it accepted "begin"."""
+
+
+class Vote(msgspec.Struct, frozen=True, order=True):
+    """What a node has stored as an acceptor of the seal ``id``. It keeps that until it reaches ``number``."""
+
+    id: str
+    number: int
+    promised: int = 0
+    accepted: int = -1
+    """The ballot in which the node accepted ``choice``; -1 if it has accepted nothing."""
+    choice: Choice = "withdraw"
+    is_withdrawn: bool = False
+    """Whether the node has learned that "withdraw" is chosen."""
 
 
 class Standing(msgspec.Struct, frozen=True, order=True):
@@ -55,8 +76,9 @@ class Standing(msgspec.Struct, frozen=True, order=True):
     seals: tuple[Seal, ...] = ()
     listed: tuple[Cluster, ...] = ()
     """The bank's list of clusters, as this node has stored it."""
-    revoked: int = 0
-    """The highest incarnation whose seal this node has revoked, whether or not it held that seal."""
+    seal_votes: tuple[Vote, ...] = ()
+    begun_by: str = ""
+    """The id of the seal with which the incarnation began."""
 
     @property
     def highest(self) -> int:
@@ -64,6 +86,9 @@ class Standing(msgspec.Struct, frozen=True, order=True):
 
     def seal(self, id: str) -> Seal | None:
         return next((seal for seal in self.seals if seal.id == id), None)
+
+    def vote(self, id: str) -> Vote:
+        return next((vote for vote in self.seal_votes if vote.id == id), Vote(id, 0))
 
 
 def is_quorum(members: Collection[NodeId], standings: Mapping[NodeId, Standing]) -> bool:
@@ -91,7 +116,7 @@ def counts(change: Cluster, members: Collection[NodeId], standings: Mapping[Node
 
 
 def next_number(standings: Iterable[Standing], above: int = 0) -> int:
-    return 1 + max([above, *(max(standing.highest, standing.revoked) for standing in standings)])
+    return 1 + max([above, *(standing.highest for standing in standings)])
 
 
 def number_to_join(standings: Collection[Standing]) -> int | None:
@@ -115,9 +140,9 @@ its cluster's first leader, which normally skips the first election, it can lead
 def role_in(own: Standing, number: int, id: str, is_from_own_voter: bool) -> Role | None:
     """The role in which a node begins incarnation ``number``; None if it stays in its present one.
 
-    A node that holds the seal of the command ``id`` becomes a voter. A node without that seal switches only
-    on the word of a voter of its own cluster. Another cluster cannot tell it that it has missed a seal, since
-    an added cluster has a seal of its own. And only a voter is sure to know which members were replaced.
+    A node that the command ``id`` has sealed becomes a voter. A node without that seal switches only on the
+    word of a voter of its own cluster. Another cluster cannot tell it that it has missed a seal, since an
+    added cluster has a seal of its own. And only a voter is sure to know which members were replaced.
 
     A learner then stays a learner. A voter keeps its vote, as a *latecomer*: it has forgotten nothing, so it
     cannot have voted in the new incarnation yet. But it becomes a learner if ``id`` is empty. Such an
@@ -126,44 +151,93 @@ def role_in(own: Standing, number: int, id: str, is_from_own_voter: bool) -> Rol
     """
     if number <= own.incarnation or number < own.highest:
         return None
-    if own.seal(id):
-        return "voter"
+    if own.vote(id).is_withdrawn:  # up to release 0.12, a node could begin without a vote
+        return None
+    if seal := own.seal(id):
+        return "latecomer" if seal.is_late else "voter"
     if not is_from_own_voter:
         return None
     return "latecomer" if own.votes and id else "learner"
 
 
-def can_show_void(seal: Seal, cluster: Cluster) -> bool:
-    """Whether the answers of ``cluster`` can prove that the seal's incarnation never began (:func:`is_void`).
+# --- the acceptor ----------------------------------------------------------------------------
 
-    They can if the seal's command had to stop this cluster. They also can if the cluster was added, and the
-    seal does not list it. A seal that has reached its quorums lists all final additions (:func:`counts`), and
-    an added cluster starts only once its addition is final. So if this cluster runs in an earlier
-    incarnation, the seal has not reached its quorums.
+
+def with_vote(own: Standing, seal: Seal, ballot: int, choice: Choice | None) -> Standing | None:
+    """A node's standing once it has promised ``ballot``, and accepted ``choice`` if one is given.
+
+    Returns None if it refuses. A learner may have forgotten a vote, so it takes part only if it holds the
+    seal, which it got before any vote. A node that accepts "begin" is sealed until it learns the choice. So
+    while such a vote may count, no other member that has lost its disk can become a voter again.
     """
-    is_later = bool(cluster.enrolled_by) and all(each.id != cluster.id for each in seal.listed)
-    return cluster.id in seal.clusters or is_later
+    vote, is_held = own.vote(seal.id), bool(own.seal(seal.id))
+    remembers = (own.votes or is_held) and own.incarnation < seal.number
+    if not remembers or vote.is_withdrawn or ballot < vote.promised:
+        return None
+    vote = replace(vote, number=seal.number, promised=ballot)
+    if choice is not None:
+        vote = replace(vote, accepted=ballot, choice=choice)
+    if choice == "begin" and not is_held:
+        own = replace(own, seals=(*own.seals, replace(seal, has_upload=False, is_late=True)))
+    return _having(own, vote)
 
 
-def is_void(seal: Seal, members: Collection[NodeId], standings: Mapping[NodeId, Standing]) -> bool:
-    """Whether one cluster's answers prove that no node has begun the seal's incarnation, or ever will.
+def with_withdrawal(own: Standing, id: str, number: int) -> Standing:
+    """A node's standing once it has learned that the seal ``id``, for incarnation ``number``, is withdrawn."""
+    if number <= own.incarnation:
+        return own
+    others = tuple(seal for seal in own.seals if seal.id != id)
+    return _having(replace(own, seals=others), Vote(id, number, is_withdrawn=True))
 
-    The proof is a majority of ``members`` that still vote in an earlier incarnation, without the seal. They
-    must have been asked after the seal was seen. Asking invalidates a node's earlier ticket, so that it
-    cannot take the seal later.
+
+def _having(own: Standing, vote: Vote) -> Standing:
+    others = (each for each in own.seal_votes if each.id != vote.id)
+    return replace(own, seal_votes=tuple(sorted([*others, vote])))
+
+
+# --- the proposer ----------------------------------------------------------------------------
+
+type Acceptors = Collection[Collection[NodeId]]
+"""The members of each cluster that a seal must stop."""
+
+
+def known_choice(seal: Seal, standings: Collection[Standing]) -> Choice | None:
+    """The choice for ``seal``, if a node has learned it."""
+    if any(own.vote(seal.id).is_withdrawn for own in standings):
+        return "withdraw"
+    return "begin" if any(own.begun_by == seal.id for own in standings) else None
+
+
+def to_ask(seal: Seal, acceptors: Acceptors, standings: Mapping[NodeId, Standing]) -> list[NodeId]:
+    """Which of the nodes that have answered (``standings``) a later proposer asks for a promise.
+
+    If nobody voted on the seal, its holders cannot tell whether a silent node has begun. They then count only
+    once every node has answered.
     """
-    answers = (standings[node] for node in members if node in standings)
-    unsealed = [each.votes and each.incarnation < seal.number and not each.seal(seal.id) for each in answers]
-    return not seal.joins and sum(unsealed) >= majority(len(members))
+    nodes = [node for members in acceptors for node in members]
+    behind = [node for node in nodes if node in standings and standings[node].incarnation < seal.number]
+    if seal.is_voted_on or behind == nodes:
+        return behind
+    return [node for node in behind if not standings[node].seal(seal.id)]
 
 
-def is_revocable(seal: Seal, members: Collection[NodeId], standings: Mapping[NodeId, Standing]) -> bool:
-    """Whether the seal can be withdrawn because all nodes answer, and none is in the seal's incarnation.
+def proposal(acceptors: Acceptors, promises: Mapping[NodeId, Vote]) -> Choice | None:
+    """What a later proposer must propose; None if too few nodes have promised.
 
-    ``members`` are those of all the seal's clusters, and were asked after the seal was seen. A message that
-    starts the incarnation may still be in flight: the command's ``begin``, or a Welcome from a node that
-    began and then lost its disk. So before any node drops the seal, every node must get the command
-    ``revoke``, with the ticket from this answer, which makes it ignore such messages.
+    As in any Paxos, the latest vote within a majority binds it. If that is not "begin" in some cluster, then
+    "begin" is not chosen, since it needs a majority of every cluster.
     """
-    are_behind = (node in standings and standings[node].incarnation < seal.number for node in members)
-    return not seal.joins and all(are_behind)
+    has_majorities = True
+    for members in acceptors:
+        votes = sorted((promises[node] for node in members if node in promises), key=lambda v: v.accepted)
+        latest_of_a_majority = votes[majority(len(members)) - 1 :]
+        if any(vote.choice == "withdraw" for vote in latest_of_a_majority):
+            return "withdraw"
+        has_majorities &= bool(latest_of_a_majority)
+    return "begin" if has_majorities else None
+
+
+def is_chosen(choice: Choice, acceptors: Acceptors, accepted_by: Collection[NodeId]) -> bool:
+    """Whether ``choice`` is chosen. "begin" needs a majority of every cluster, and "withdraw" of any one."""
+    has_majority = [sum(n in accepted_by for n in members) >= majority(len(members)) for members in acceptors]
+    return all(has_majority) if choice == "begin" else any(has_majority)

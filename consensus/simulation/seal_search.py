@@ -1,143 +1,146 @@
 """Exhaustive search of how a reset or ``init`` begins an incarnation, by the rules of ``protocol/seals.py``.
 
-A *command* is one run of the reset or of ``init``. Paxos is left out: a cluster *serves* while a majority of
-it votes in one incarnation and is not sealed. A command or a node may stop for good after any step. A message
-may arrive at any later time, and repeatedly. One node may lose its disk.
+A *command* is one run of a reset, of ``init`` or of ``unseal``. A restore behaves like a reset. The clusters'
+logs are left out: a cluster *serves* while a majority of it votes in one incarnation and is not sealed. A
+command or a node may stop for good after any step. A message may arrive at any later time, and repeatedly.
+Nodes lose their disks, one at a time, and the host of a replaced node may return with its disk.
 
 Invariants of every state:
 
-* no node begins an incarnation if an older one has served since its command last asked the nodes;
+* a seal has one choice, and no further ``unseal`` would propose another, whichever nodes it reaches;
+* no node begins an incarnation if an older one has served since its command confirmed its seals;
 * two commands do not begin incarnations with the same number;
 * a node that has lost its disk does not begin an incarnation as a voter if it had voted in it before;
 * latecomers, who lack the incarnation's initial state, are a minority of their cluster;
 * ``init`` erases no bank that has served;
-* the bank recovers without a further reset, once every node is up and the seals are settled.
+* the bank recovers without a further reset, once every node is up and ``unseal`` has run.
 
-The order of a command's steps and the way a learner regains its vote are modelled, not the real code.
-Replaced nodes and uploads of backups are left out. ``list_search.py`` covers adding and retiring clusters.
+The order of a command's steps, lives, and the way a learner regains its vote are modelled, not the real code.
+Uploads and leases are left out. ``list_search.py`` covers the list of clusters that a seal carries.
 """
 
-from collections.abc import Callable, Hashable, Iterator
+from collections.abc import Callable, Collection, Hashable, Iterator, Mapping
 from enum import IntEnum, auto
 from functools import cache
 from itertools import combinations, permutations
-from typing import Final, Literal, NamedTuple
+from typing import Any, Final, Literal, NamedTuple
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from consensus.protocol import seals
-from consensus.protocol.seals import Seal, Standing
+from consensus.protocol.seals import Choice, Seal, Standing
 from consensus.protocol.types import NodeId, majority
-from consensus.simulation.breadth_first import BreadthFirstSearch, Event, Found, Step
+from consensus.simulation.breadth_first import BreadthFirstSearch, Found, Step
 from consensus.simulation.small_world import ViolationError
 
-STEPS: Final = ("ask", "seal", "confirm", "begin", "revoke", "redial")
-"""The steps of the protocol that a search can leave out, to show that each is needed."""
-_NO_ANSWER: Final = Standing(-1, votes=False)
+SAFEGUARDS: Final = ("ticket", "vote-ticket", "quorum", "confirm", "vote", "promise", "lives", "gossip")
+"""The steps and checks outside ``protocol/seals.py`` that a search can leave out, to show that each is needed."""
+_SILENT: Final = Standing(-1, votes=False)
 _NOBODY: Final = -1
-
-
-class Scope(NamedTuple):
-    """The bank and the operator's commands of one search.
-
-    ``clusters`` has each cluster's number of nodes and initial incarnation. A restore is not listed, since it
-    behaves like a reset.
-    """
-
-    clusters: tuple[tuple[int, int], ...]
-    commands: tuple[Literal["reset", "init", "withdraw"], ...]
-
-
-SCOPES: Final = {
-    "two-resets": Scope(((3, 1),), ("reset", "reset")),
-    "reset-of-two-clusters": Scope(((3, 1), (3, 1)), ("reset",)),
-    "reset-of-five": Scope(((5, 1),), ("reset",)),
-    "reset-withdrawn": Scope(((3, 1),), ("reset", "withdraw")),
-    "two-clusters-withdrawn": Scope(((3, 1), (1, 1)), ("reset", "withdraw")),
-    "two-inits": Scope(((3, 0),), ("init", "init")),
-}
+_VOTER, _LEARNER, _EMPTY = Standing(1, votes=True), Standing(1, votes=False), Standing(0, votes=False)
+_THREE: Final = (_VOTER,) * 3
 
 
 class Phase(IntEnum):
     ASKING = auto()
     SEALING = auto()
     CONFIRMING = auto()
-    BEGINNING = auto()
-    REVOKING = auto()
-    WITHDRAWING = auto()
+    PROMISING = auto()
+    PROPOSING = auto()
+    DONE = auto()
 
 
-class News(IntEnum):
-    """From whom a node may still hear that the incarnation of an operator's command has begun.
+class Scope(NamedTuple):
+    """The bank, the operator's commands and the faults of one search."""
 
-    A peer that has begun the incarnation says so when it connects (in its Welcome message). If several peers
-    have, the highest of these values applies.
-    """
+    clusters: tuple[tuple[Standing, ...], ...]
+    commands: tuple[Literal["reset", "init", "unseal"], ...]
+    losses: int = 1
+    """How many times a node may lose its disk."""
+    is_confirmed: bool = False
+    """Whether the search starts where the first command has confirmed its seal, which node 1 has missed."""
+    replaces: bool = False
+    """Whether the first disk is lost with its host, which is replaced, and may return."""
+    retires: bool = False
+    """Whether the last cluster may retire and be switched off."""
 
-    NONE = auto()
-    FROM_ANY_PEER = auto()
-    FROM_OWN_VOTER = auto()
+
+SCOPES: Final = {
+    "two-resets": Scope((_THREE,), ("reset", "reset"), losses=0),
+    "reset-of-two-clusters": Scope((_THREE, (_VOTER,)), ("reset",)),
+    "reset-of-five": Scope(((_VOTER,) * 5,), ("reset",), is_confirmed=True),
+    "reset-withdrawn": Scope((_THREE,), ("reset", "unseal")),
+    "two-clusters-withdrawn": Scope((_THREE, (_VOTER,)), ("reset", "unseal"), 1, True, retires=True),
+    "two-unseals": Scope((_THREE,), ("reset", "unseal", "unseal"), losses=0, is_confirmed=True),
+    "reset-over-a-seal": Scope((_THREE,), ("reset", "reset"), is_confirmed=True),
+    "lost-disks": Scope((_THREE,), ("reset", "unseal"), losses=2, is_confirmed=True),
+    "host-returns": Scope((_THREE,), ("reset", "unseal"), 2, True, replaces=True),
+    "lost-majority": Scope(((_VOTER, _LEARNER, _EMPTY),), ("reset", "unseal")),
+    "two-inits": Scope(((_EMPTY,) * 3,), ("init", "init")),
+}
 
 
 class Command(Struct, frozen=True):
+    """One command. Those of its fields that come after ``choice`` belong to the seal that it has made."""
+
     phase: Phase = Phase.ASKING
     seal: Seal = Seal(0, "")
+    ballot: int = 0
+    has_heard_of_life: bool = False
+    choice: Choice | None = None
+    """What it proposes."""
+    chosen: Choice | None = None
+    """What some command has announced as chosen. Any node may hear of that at any later time."""
     begun_in: frozenset[int] = frozenset()
-    """The clusters in which some node has begun this command's incarnation."""
+    """The clusters in which a voter has begun this incarnation, and may tell the other members."""
+    is_confirmed: bool = False
     is_outlived: bool = False
-    """Whether a cluster has served in an earlier incarnation since this command ordered its own to begin.
+    """Whether a cluster has served in an earlier incarnation since the seal was confirmed."""
 
-    If the command's incarnation then begins, it erases the work that this cluster has done meanwhile.
-    """
+
+class Host(Struct, frozen=True, order=True):
+    """What a node loses when its host is lost."""
+
+    own: Standing
+    ticket: int = _NOBODY
+    """The index of the command that has the node's valid ticket."""
+    is_latecomer: bool = False
+    is_replaced: bool = False
+    knows_life: bool = False
+    """Whether it knows that a node was replaced."""
+
+
+_NO_ANSWER: Final = Host(_SILENT)
 
 
 class Node(Struct, frozen=True, order=True):
-    """The state of a node in the search, including what the operator's commands and other nodes know of it.
-
-    Storing that knowledge here lets the search sort the nodes. States that differ only in the nodes' ids then
-    count as equal.
-    """
+    """A node, and what others know of it. So states that differ only in the nodes' ids can count as equal."""
 
     cluster: int
-    own: Standing
-    answers: tuple[Standing, ...]
-    """For each of the operator's commands, this node's answer to its latest round of queries."""
-    has_acknowledged: tuple[bool, ...]
-    """For each of the operator's commands, whether this node has done what the command is waiting for.
-
-    While the command confirms its seal, that means that the node was known to hold the seal before the
-    current round of queries. While the command revokes its seal, it means that the node has revoked the seal.
-    """
-    news: tuple[News, ...]
-    may_begin: tuple[bool, ...]
-    """For each of the operator's commands, whether this node would obey its order to begin."""
-    begun_by: int = _NOBODY
-    is_latecomer: bool = False
-    ticket: int = _NOBODY
-    """The index of the only command that may seal this node.
-
-    That is the command that last asked for the node's state, provided that the state has not changed since.
-    """
-    is_wiped: bool = False
+    host: Host
+    answers: tuple[Host, ...]
+    """For each command, the node's answer in the present round, and whether a replaced host gave it."""
+    is_addressed: tuple[bool, ...]
+    """For each command, whether its present round goes to this node."""
+    other_hosts: tuple[Host, ...] = ()
     forgotten: int = 0
     """The incarnation in which this node was a voter when it lost its disk; 0 if there is none."""
-    told_wiped: int = 0
-    """The incarnation in which this node, as a voter, answered a peer that had lost its disk; 0 if none."""
+    has_begun_again: bool = False
+    told_learner: int = 0
+    """The incarnation in which it has answered its cluster's learner as a voter; 0 if it has not."""
 
 
-class State(NamedTuple):
+class State(Struct, frozen=True):
     nodes: tuple[Node, ...]
     commands: tuple[Command, ...]
-    served: frozenset[tuple[int, int]]
-    """Each cluster and incarnation that has served."""
+    served: frozenset[int] = frozenset()
+    """The incarnations in which a cluster has served."""
+    losses: int = 0
 
 
 class SealSearch(BreadthFirstSearch[State]):
-    """Searches all orders in which commands and nodes can act while a new incarnation is begun.
-
-    In each :class:`Step`, ``event`` is an index into ``_actions``, and the node is 0 if a command acts.
-    """
+    """Searches all orders in which commands and nodes can act. Each action yields the states that it leads to."""
 
     _violation = ViolationError
 
@@ -146,303 +149,351 @@ class SealSearch(BreadthFirstSearch[State]):
     ) -> None:
         super().__init__(name, on_progress)
         self._scope, self._without = SCOPES[name], without
-        self._cluster_of = [c for c, (size, _) in enumerate(self._scope.clusters) for _ in range(size)]
+        self._cluster_of = [c for c, members in enumerate(self._scope.clusters) for _ in members]
         self._members = [
             [node for node, own in enumerate(self._cluster_of) if own == cluster]
             for cluster in range(len(self._scope.clusters))
         ]
-        self._actions: list[tuple[Callable[[State, NodeId, int], State | None], int]] = []
-        self._steps: list[Step] = []
-        self._is_recoverable = cache(self._recovers)
-        nodes, commands = range(1, len(self._cluster_of) + 1), range(len(self._scope.commands))
-        for actions, actors, indexes in (
-            ((self._goes_on, self._withdraws), [0], commands),
-            ((self._answers, self._takes_seal, self._hears_of_beginning), nodes, commands),
-            ((self._revokes, self._drops_seal), nodes, commands),
-            ((self._loses_its_disk, self._answers_the_wiped_node, self._regains_its_vote), nodes, [_NOBODY]),
-        ):
-            for action in actions:
-                for index in indexes:
-                    self._steps += [Step(actor, len(self._actions), False) for actor in actors]
-                    self._actions.append((action, index))
+        self._next: dict[Step, State] = {}
+        self._is_recoverable, self._proposals = cache(self._recovers), cache(self._possible_proposals)
 
     def _first_state(self) -> State:
         count = len(self._scope.commands)
-        standings = [Standing(first, votes=first > 0) for _, first in self._scope.clusters]
-        answers, news, no = (_NO_ANSWER,) * count, (News.NONE,) * count, (False,) * count
-        nodes = (Node(c, standings[c], answers, no, news, no) for c in self._cluster_of)
-        return self._with_served(State(tuple(nodes), (Command(),) * count, frozenset()))
+        standings = [own for members in self._scope.clusters for own in members]
+        nodes = (
+            Node(cluster, Host(own), (_NO_ANSWER,) * count, (True,) * count)
+            for cluster, own in zip(self._cluster_of, standings, strict=True)
+        )
+        state = self._with_served(State(tuple(nodes), (Command(),) * count))
+        while self._scope.is_confirmed and not state.commands[0].is_confirmed:
+            for me in range(1, len(standings)):
+                state = next(self._answers(state, me, 0))
+            state = next(self._goes_on(state, 0))
+        return state
 
     def _key(self, state: State) -> Hashable:
-        return tuple(sorted(state.nodes)), state.commands, state.served
+        return tuple(sorted(state.nodes)), state.commands, state.served, state.losses
 
     def _possible_steps(self, state: State) -> Iterator[Step]:
-        return iter(self._steps)
+        self._next = {}
+
+        def add(node: int, action: Callable[..., Iterator[State]], *arguments: int, of: str = "") -> None:
+            for then in action(state, *arguments):
+                self._next[Step(node, action.__name__.strip("_").replace("_", " ") + of, False)] = then
+
+        for index, kind in enumerate(self._scope.commands):
+            name = f" ({kind} {index + 1})"
+            add(0, self._goes_on, index, of=name)
+            add(0, self._gives_up, index, of=name)
+            for me in range(len(state.nodes)):
+                for action in (self._answers, self._takes_a_late_seal, self._learns_the_choice):
+                    add(me + 1, action, me, index, of=name)
+        for me in range(len(state.nodes)):
+            for act in (self._loses_its_disk, self._changes_host, self._tells_the_learner, self._votes_again):
+                add(me + 1, act, me)
+        add(0, self._retires_a_cluster)
+        return iter(self._next)
 
     def _after(self, state: State, step: Step) -> State | None:
-        action, index = self._actions[int(step.event)]
-        return action(state, step.node - 1, index)
-
-    def _as_event(self, step: Step) -> Event:
-        action, index = self._actions[int(step.event)]
-        command = "" if index == _NOBODY else f" ({self._scope.commands[index]} {index + 1})"
-        return Event(step.node, action.__name__.strip("_").replace("_", " ") + command, False)
+        return self._next[step]
 
     # --- commands --------------------------------------------------------------------------
 
-    def _goes_on(self, state: State, _: NodeId, index: int) -> State | None:
-        command, kind = state.commands[index], self._scope.commands[index]
-        if command.phase in (Phase.BEGINNING, Phase.WITHDRAWING):
-            return None
-        answers = {me: n.answers[index] for me, n in enumerate(state.nodes) if n.answers[index] != _NO_ANSWER}
+    def _goes_on(self, state: State, index: int) -> Iterator[State]:
+        """The command ends its present round with the answers that it has."""
+        command = state.commands[index]
+        knows_life = command.has_heard_of_life and self._without != "lives"
+        given = ((me, node.answers[index]) for me, node in enumerate(state.nodes))
+        answers = {me: a.own for me, a in given if a != _NO_ANSWER and not (knows_life and a.is_replaced)}
+        if command.phase == Phase.ASKING and self._scope.commands[index] == "unseal":
+            yield from self._finds_a_seal(state, index, answers)
+        elif command.phase <= Phase.CONFIRMING:
+            yield from self._seals(state, index, answers)
+        elif command.phase == Phase.PROMISING:
+            promises = {me: own.vote(command.seal.id) for me, own in answers.items()}
+            if choice := seals.proposal(self._members, promises):
+                yield _next_round(state, index, answers, Phase.PROPOSING, choice=choice)
+        elif command.choice and seals.is_chosen(command.choice, self._members, answers):
+            yield _announced(state, index, command.choice)
+
+    def _seals(self, state: State, index: int, answers: Mapping[NodeId, Standing]) -> Iterator[State]:
+        command, is_init = state.commands[index], self._scope.commands[index] == "init"
         has_quorums = all(seals.is_quorum(members, answers) for members in self._members)
-        if kind == "withdraw":
-            return self._withdraws_another(state, index, answers)
+        if not answers or not (has_quorums or self._without == "quorum"):
+            return
         if command.phase == Phase.ASKING:
-            seal = self._draw_seal(index, answers) if has_quorums or self._without == "ask" else None
-            return self._next_round(state, index, Command(Phase.SEALING, seal)) if seal else None
-        if command.phase == Phase.SEALING and self._without not in ("seal", "confirm"):
-            return self._next_round(state, index, Command(Phase.CONFIRMING, command.seal))
-        if not (has_quorums or self._without == "seal"):
-            return None
-        if kind == "init" and any(number < command.seal.number for _, number in state.served):
-            raise ViolationError("init erases a bank that has served")
-        return self._with_served(self._next_round(state, index, Command(Phase.BEGINNING, command.seal)))
-
-    def _draw_seal(self, index: int, answers: dict[NodeId, Standing]) -> Seal | None:
-        kind, id = self._scope.commands[index], str(index)
-        if self._without == "ask":
-            return Seal(seals.next_number(answers.values()), id) if answers else None
-        if kind != "reset" and any(answers[me].incarnation for me in self._members[-1] if me in answers):
-            return None
-        return Seal(seals.next_number(answers.values()), id)
-
-    def _withdraws(self, state: State, _: NodeId, index: int) -> State | None:
-        command = state.commands[index]
-        if command.phase not in (Phase.SEALING, Phase.CONFIRMING) or command.seal.id != str(index):
-            return None
-        return self._next_round(state, index, Command(Phase.WITHDRAWING, command.seal))
-
-    def _withdraws_another(self, state: State, index: int, answers: dict[NodeId, Standing]) -> State | None:
-        command = state.commands[index]
-        if command.phase == Phase.ASKING:
-            seen = [seal for answer in answers.values() for seal in answer.seals]
-            return self._next_round(state, index, Command(Phase.CONFIRMING, seen[0])) if seen else None
-        if command.phase == Phase.REVOKING:
-            is_ruled_out = all(node.has_acknowledged[index] for node in state.nodes)
+            if not (is_init and any(own.incarnation for own in answers.values())):
+                lives = ((0, 1),) if command.has_heard_of_life else ()
+                seal = Seal(seals.next_number(answers.values()), str(index), lives=lives, is_voted_on=True)
+                yield _next_round(state, index, answers, Phase.SEALING, seal=seal)
+        elif command.phase == Phase.SEALING and self._without != "confirm":
+            yield _next_round(state, index, answers, Phase.CONFIRMING)
         else:
-            is_ruled_out = any(seals.is_void(command.seal, members, answers) for members in self._members)
-        if is_ruled_out:
-            return self._next_round(state, index, Command(Phase.WITHDRAWING, command.seal))
-        if seals.is_revocable(command.seal, range(len(state.nodes)), answers):
-            return self._next_round(state, index, Command(Phase.REVOKING, command.seal))
-        return None
+            state = _next_round(state, index, answers, Phase.PROPOSING, choice="begin", is_confirmed=True)
+            state = self._with_served(state)
+            yield _announced(state, index, "begin") if self._without == "vote" else state
 
-    def _next_round(self, state: State, index: int, command: Command) -> State:
-        def renewed(node: Node) -> Node:
-            is_awaited = command.phase == Phase.CONFIRMING and bool(node.own.seal(str(index)))
-            return replace(
-                node,
-                answers=_put(node.answers, index, _NO_ANSWER),
-                has_acknowledged=_put(node.has_acknowledged, index, is_awaited),
-            )
+    def _gives_up(self, state: State, index: int) -> Iterator[State]:
+        """Nobody can propose "begin" before the seal's own command has, so until then it needs no vote."""
+        if state.commands[index].phase in (Phase.SEALING, Phase.CONFIRMING):
+            yield _announced(state, index, "withdraw")
 
-        return State(tuple(map(renewed, state.nodes)), _put(state.commands, index, command), state.served)
+    def _finds_a_seal(self, state: State, index: int, answers: Mapping[NodeId, Standing]) -> Iterator[State]:
+        if seal := max((seal for own in answers.values() for seal in own.seals), default=None):
+            ballot = 1 + max(own.vote(seal.id).promised for own in answers.values())
+            asked = seals.to_ask(seal, self._members, answers)
+            seal = state.commands[int(seal.id)].seal
+            yield _next_round(state, index, asked, Phase.PROMISING, seal=seal, ballot=ballot)
+
+    def _retires_a_cluster(self, state: State) -> Iterator[State]:
+        """The last cluster tells the others that it retires, in Welcomes that carry its withdrawals too."""
+        if self._scope.retires and len(list(self._serving(state))) == len(self._members):
+            retiring = [state.nodes[me].host.own for me in self._members[-1]]
+            withdrawn = [vote for own in retiring for vote in own.seal_votes if vote.is_withdrawn]
+            for me, node in enumerate(state.nodes):
+                own = _SILENT if me in self._members[-1] else node.host.own
+                for vote in withdrawn if own.votes and not own.seals and self._without != "gossip" else ():
+                    own = seals.with_withdrawal(own, vote.id, vote.number)
+                state = self._stored(state, me, own) if own != node.host.own else state
+            yield state
 
     # --- nodes -----------------------------------------------------------------------------
 
-    def _answers(self, state: State, me: NodeId, index: int) -> State | None:
-        node, phase = state.nodes[me], state.commands[index].phase
-        if phase not in (Phase.ASKING, Phase.CONFIRMING) or node.answers[index] != _NO_ANSWER:
-            return None
-        if phase == Phase.ASKING or self._scope.commands[index] == "withdraw":
-            return self._with(state, me, answers=_put(node.answers, index, node.own), ticket=index)
-        if not (node.has_acknowledged[index] and node.own.seal(str(index))):
-            return None
-        return self._with(state, me, answers=_put(node.answers, index, node.own), ticket=_NOBODY)
-
-    def _takes_seal(self, state: State, me: NodeId, index: int) -> State | None:
+    def _answers(self, state: State, me: NodeId, index: int) -> Iterator[State]:
+        """The node carries out the request of the command's present round, and its answer arrives."""
         node, command = state.nodes[me], state.commands[index]
-        is_addressed = command.seal.id == str(index)
-        has_ticket = node.ticket == index or (self._without == "ask" and not node.own.seal(str(index)))
-        if not (is_addressed and has_ticket):
-            return None
-        own = replace(node.own, seals=(*node.own.seals, command.seal))
-        answers = _put(node.answers, index, own) if self._without == "confirm" else node.answers
-        may_begin = _put(node.may_begin, index, True)
-        return self._with(state, me, own=own, ticket=_NOBODY, answers=answers, may_begin=may_begin)
+        host, seal = node.host, command.seal
+        if not node.is_addressed[index] or node.answers[index] != _NO_ANSWER or host.own == _SILENT:
+            return
+        own: Standing | None = None
+        match command.phase:
+            case Phase.ASKING:
+                own = host.own
+            case Phase.SEALING if self._may_seal(host, index):
+                own = replace(host.own, seals=(*host.own.seals, seal))
+            case Phase.CONFIRMING if host.own.seal(seal.id):
+                own = host.own
+            case Phase.PROMISING if self._without == "promise":
+                own = seals.with_vote(host.own, seal, command.ballot, None) and host.own
+            case Phase.PROMISING | Phase.PROPOSING if host.ticket == index or self._without == "vote-ticket":
+                own = seals.with_vote(host.own, seal, command.ballot, command.choice)
+        if own is None:
+            return
+        if command.phase in (Phase.ASKING, Phase.CONFIRMING) and _tells_of_life(host):
+            state = _with_command(state, index, has_heard_of_life=True)
+        answer = Host(own, is_replaced=host.is_replaced)
+        state = _with_node(state, me, answers=_put(node.answers, index, answer))
+        yield self._stored(state, me, own, ticket=index)
 
-    def _revokes(self, state: State, me: NodeId, index: int) -> State | None:
-        node = state.nodes[me]
-        if state.commands[index].phase != Phase.REVOKING or node.ticket != index:
-            return None
-        news = tuple(
-            max(_news(node, peer, command) for peer in state.nodes) for command in range(len(node.news))
-        )
-        return self._with(
-            state,
-            me,
-            has_acknowledged=_put(node.has_acknowledged, index, True),
-            news=node.news if self._without == "redial" else news,
-            may_begin=node.may_begin if self._without == "revoke" else (False,) * len(news),
-        )
+    def _may_seal(self, host: Host, index: int) -> bool:
+        return (host.ticket == index or self._without == "ticket") and not host.own.seal(str(index))
 
-    def _drops_seal(self, state: State, me: NodeId, index: int) -> State | None:
+    def _takes_a_late_seal(self, state: State, me: NodeId, index: int) -> Iterator[State]:
+        """The seal arrives after its command has gone on. Other late requests are as good as unanswered ones."""
+        host, command = state.nodes[me].host, state.commands[index]
+        is_late = command.phase > Phase.SEALING and command.seal.id == str(index)
+        if is_late and self._may_seal(host, index) and 0 <= host.own.incarnation < command.seal.number:
+            yield self._stored(state, me, replace(host.own, seals=(*host.own.seals, command.seal)))
+
+    def _learns_the_choice(self, state: State, me: NodeId, index: int) -> Iterator[State]:
         node, command = state.nodes[me], state.commands[index]
-        own = node.own
-        if command.phase != Phase.WITHDRAWING or command.seal not in own.seals:
-            return None
-        others = tuple(seal for seal in own.seals if seal != command.seal)
-        may_begin = _put(node.may_begin, int(command.seal.id), False)
-        return self._with(state, me, own=replace(own, seals=others), ticket=_NOBODY, may_begin=may_begin)
+        own, seal = node.host.own, command.seal
+        if own == _SILENT:
+            return
+        if command.chosen == "withdraw":
+            if (freed := seals.with_withdrawal(own, seal.id, seal.number)) != own:
+                yield self._stored(state, me, freed)
+        elif command.chosen == "begin":
+            if role := seals.role_in(own, seal.number, seal.id, node.cluster in command.begun_in):
+                if role != "learner":
+                    state = _with_command(state, index, begun_in=command.begun_in | {node.cluster})
+                if role != "learner" and node.forgotten == seal.number:
+                    state = _with_node(state, me, has_begun_again=True)
+                yield self._stored(state, me, _begun(own, seal, role), is_latecomer=role == "latecomer")
 
-    def _hears_of_beginning(self, state: State, me: NodeId, index: int) -> State | None:
-        """The node ``me`` begins the incarnation of command number ``index``; None if it cannot now.
-
-        It hears of that incarnation either from the command itself, or from a peer that has begun it.
-        """
-        node, command = state.nodes[me], state.commands[index]
-        if command.phase != Phase.BEGINNING or not (node.may_begin[index] or node.news[index] > News.NONE):
-            return None
-        seal = command.seal
-        role = seals.role_in(node.own, seal.number, seal.id, node.news[index] == News.FROM_OWN_VOTER)
-        if role is None:
-            return None
-        votes = role != "learner" or self._without == "begin"
-        if votes and node.forgotten == seal.number:
-            raise ViolationError(f"node {me + 1} begins incarnation {seal.number} again, without its votes")
-        begun = replace(command, begun_in=command.begun_in | {node.cluster})
-        state = state._replace(commands=_put(state.commands, index, begun))
-        return self._anew(state, me, Standing(seal.number, votes), index, is_latecomer=role == "latecomer")
-
-    def _anew(self, state: State, me: NodeId, own: Standing, begun_by: int, **changes: object) -> State:
-        """The state after a new incarnation or a lost disk has replaced the data of the node ``me``.
-
-        ``begun_by`` is the command whose incarnation the node has begun, if any. The node's peers may now
-        hear of that incarnation from the node.
-        """
-        no = (False,) * len(state.commands)
-        state = self._with(state, me, own=own, begun_by=begun_by, ticket=_NOBODY, may_begin=no, **changes)
-        if begun_by == _NOBODY:
-            return state
-
-        def told(node: Node) -> Node:
-            news = max(node.news[begun_by], _news(node, state.nodes[me], begun_by))
-            return replace(node, news=_put(node.news, begun_by, news))
-
-        return state._replace(nodes=tuple(map(told, state.nodes)))
-
-    def _loses_its_disk(self, state: State, me: NodeId, _: int) -> State | None:
+    def _loses_its_disk(self, state: State, me: NodeId) -> Iterator[State]:
+        """A majority of the cluster keeps its disks and votes, unless it had none when the search began."""
         node = state.nodes[me]
-        if len(self._members[node.cluster]) == 1 or any(each.is_wiped for each in state.nodes):
-            return None
-        forgotten = node.own.incarnation if node.own.votes else 0
-        # It may rejoin the first incarnation at any time, and loses nothing by doing that at once.
-        own = Standing(self._scope.clusters[node.cluster][1], votes=False)
-        return self._anew(state, me, own, _NOBODY, is_wiped=True, forgotten=forgotten, is_latecomer=False)
-
-    def _answers_the_wiped_node(self, state: State, me: NodeId, _: int) -> State | None:
-        node = state.nodes[me]
-        if not node.own.votes or node.own.seals or node.told_wiped == node.own.incarnation:
-            return None
-        waiting = (each for each in state.nodes if each.is_wiped and not each.own.votes)
-        if not any(
-            (each.cluster, each.own.incarnation) == (node.cluster, node.own.incarnation) for each in waiting
-        ):
-            return None
-        return self._with(state, me, told_wiped=node.own.incarnation)
-
-    def _regains_its_vote(self, state: State, me: NodeId, _: int) -> State | None:
-        """The state after the learner ``me`` has become a voter again; None if it may not vote yet.
-
-        This follows rule 10 of docs/protocol/paxos.md: the learner needs answers from the other members. If
-        it has lost its disk, it may rely on answers that they gave before their states changed.
-        """
-        node = state.nodes[me]
-        own = node.own
-        if own.votes or own.seals or not own.incarnation:
-            return None
+        if state.losses == self._scope.losses or node.other_hosts:
+            return
         others = [state.nodes[other] for other in self._members[node.cluster] if other != me]
-        has_told = [node.is_wiped and other.told_wiped == own.incarnation for other in others]
-        present = [other.own for other, told in zip(others, has_told, strict=True) if not told]
-        if any(each.seals or each.incarnation != own.incarnation for each in present):
-            return None
-        if sum(has_told) + sum(each.votes for each in present) < majority(len(others) + 1):
-            return None
-        return self._with(state, me, own=Standing(own.incarnation, votes=True))
+        if not others or any(_is_wiped(each) for each in state.nodes):
+            return
+        own, is_replaced = node.host.own, self._scope.replaces and not state.losses
+        # It may rejoin the first incarnation at any time, and loses nothing by doing that at once.
+        first = max(each.incarnation for each in self._scope.clusters[node.cluster])
+        state = replace(state, nodes=tuple(replace(each, told_learner=0) for each in state.nodes))
+        yield _with_node(
+            replace(state, losses=state.losses + 1),
+            me,
+            host=Host(Standing(first, votes=False), knows_life=is_replaced),
+            other_hosts=(replace(node.host, is_replaced=True),) if is_replaced else (),
+            forgotten=own.incarnation if own.votes else 0,
+        )
 
-    def _with(self, state: State, me: NodeId, **changes: object) -> State:
-        nodes = _put(state.nodes, me, replace(state.nodes[me], **changes))
-        then = State(nodes, state.commands, state.served)
-        return self._with_served(then) if "own" in changes else then
+    def _changes_host(self, state: State, me: NodeId) -> Iterator[State]:
+        """The replaced host and its replacement take turns at the node's address."""
+        node = state.nodes[me]
+        for other in node.other_hosts:
+            yield self._with_served(_with_node(state, me, host=other, other_hosts=(node.host,)))
+
+    def _tells_the_learner(self, state: State, me: NodeId) -> Iterator[State]:
+        node = state.nodes[me]
+        own = node.host.own
+        if own.votes and not (own.seals or node.host.is_replaced) and node.told_learner != own.incarnation:
+            for learner in (state.nodes[other].host for other in self._members[node.cluster]):
+                if not learner.own.votes and learner.own.incarnation == own.incarnation:
+                    host = replace(node.host, knows_life=node.host.knows_life or learner.knows_life)
+                    yield _with_node(state, me, told_learner=own.incarnation, host=host)
+
+    def _votes_again(self, state: State, me: NodeId) -> Iterator[State]:
+        """A learner needs an answer from every other member (rule 10 of docs/protocol/paxos.md).
+
+        They may have given it before they were sealed.
+        """
+        node = state.nodes[me]
+        own, members = node.host.own, self._members[node.cluster]
+        if own.votes or own.seals or own.incarnation < 1:
+            return
+        others = [state.nodes[other] for other in members if other != me]
+        told = [other for other in others if other.told_learner == own.incarnation]
+        learners = [other for other in others if other not in told and other.host.own == own]
+        if len(told) >= majority(len(members)) and len(told + learners) == len(others):
+            knows_life = node.host.knows_life or any(other.host.knows_life for other in told)
+            state = replace(state, nodes=tuple(replace(each, told_learner=0) for each in state.nodes))
+            voter = replace(own, votes=True)
+            yield self._stored(state, me, voter, ticket=node.host.ticket, knows_life=knows_life)
+
+    def _stored(self, state: State, me: NodeId, own: Standing, ticket: int = _NOBODY, **more: Any) -> State:
+        host = replace(state.nodes[me].host, own=own, ticket=ticket, **more)
+        return self._with_served(_with_node(state, me, host=host))
 
     # --- invariants ------------------------------------------------------------------------
 
-    def _serving(self, state: State) -> Iterator[tuple[int, int]]:
-        for cluster, members in enumerate(self._members):
-            standings = (state.nodes[me].own for me in members)
-            numbers = [own.incarnation for own in standings if own.votes and not own.seals]
-            for number in set(numbers):
-                if numbers.count(number) >= majority(len(members)):
-                    yield cluster, number
+    def _serving(self, state: State) -> Iterator[int]:
+        """The incarnation of each cluster that serves. A replaced host counts with nodes that do not know."""
+        for members in self._members:
+            hosts = [state.nodes[me].host for me in members]
+            free = [host for host in hosts if host.own.votes and not host.own.seals]
+            for number in {host.own.incarnation for host in free}:
+                alike = [host for host in free if host.own.incarnation == number]
+                count = max(sum(not h.is_replaced for h in alike), sum(not h.knows_life for h in alike))
+                if count >= majority(len(members)):
+                    yield number
 
     def _with_served(self, state: State) -> State:
         serving = set(self._serving(state))
-
-        def updated(command: Command) -> Command:
-            is_outlived = command.phase == Phase.BEGINNING and any(
-                n < command.seal.number for _, n in serving
-            )
-            return replace(command, is_outlived=True) if is_outlived else command
-
-        return State(state.nodes, tuple(map(updated, state.commands)), state.served | serving)
+        for index, command in enumerate(state.commands):
+            if command.is_confirmed and any(number < command.seal.number for number in serving):
+                state = _with_command(state, index, is_outlived=True)
+        return state if serving <= state.served else replace(state, served=state.served | serving)
 
     def _check(self, state: State, node: NodeId) -> None:
-        for each in state.nodes:
-            if each.begun_by != _NOBODY and state.commands[each.begun_by].is_outlived:
+        hosts = tuple(replace(each.host, ticket=_NOBODY) for each in state.nodes)
+        for kind, command in zip(self._scope.commands, state.commands, strict=True):
+            if command.begun_in and command.is_outlived:
                 raise ViolationError("a cluster has served an incarnation which will be erased")
+            if command.begun_in and kind == "init" and any(n < command.seal.number for n in state.served):
+                raise ViolationError("init erases a bank that has served")
+            if command.chosen and self._proposals(command.seal, hosts) - {command.chosen}:
+                raise ViolationError(f'"{command.chosen}" is chosen, and unseal would propose the opposite')
+            if kind == "unseal" and command.phase == Phase.DONE:
+                if command.choice != state.commands[int(command.seal.id)].chosen:
+                    raise ViolationError("both values are chosen")
         for first, second in combinations(state.commands, 2):
-            is_same_log = first.seal.number == second.seal.number and first.begun_in & second.begun_in
-            if is_same_log:
+            if first.seal.number == second.seal.number and first.begun_in & second.begun_in:
                 raise ViolationError(f"two commands begin incarnation {first.seal.number}")
-        late = [(each.cluster, each.own.incarnation) for each in state.nodes if each.is_latecomer]
-        if any(late.count(each) >= majority(len(self._members[each[0]])) for each in late):
-            raise ViolationError("a majority of a cluster lacks the incarnation's initial state")
-        must_recover = not self._without and all(first for _, first in self._scope.clusters)
-        if must_recover and not self._is_recoverable(
-            tuple((each.own, each.begun_by) for each in state.nodes)
-        ):
-            raise ViolationError("the bank stays stopped, although only one node has lost its data")
+        if any(each.has_begun_again for each in state.nodes):
+            raise ViolationError("a node begins an incarnation again, without its votes")
+        for members in self._members:
+            late = [hosts[me].own.incarnation for me in members if hosts[me].is_latecomer]
+            if any(late.count(number) >= majority(len(members)) for number in late):
+                raise ViolationError("a majority of a cluster lacks the incarnation's initial state")
+        is_healthy = all(own.votes for members in self._scope.clusters for own in members)
+        if is_healthy and self._without in ("", "gossip") and not any(host.is_replaced for host in hosts):
+            if not self._is_recoverable(tuple(host.own for host in hosts)):
+                raise ViolationError("the bank stays stopped, although only one node has lost its data")
 
-    def _recovers(self, nodes: tuple[tuple[Standing, int], ...]) -> bool:
-        """Whether the bank gets back to work on its own from these node states, with no command running.
+    def _would_propose(self, seal: Seal, answers: Mapping[NodeId, Standing]) -> Choice | None:
+        """What an undisturbed ``unseal`` decides, if it reaches the nodes that give ``answers``."""
+        ballot = 1 + max(own.vote(seal.id).promised for own in answers.values())
+        asked = seals.to_ask(seal, self._members, answers)
+        promised = [me for me in asked if seals.with_vote(answers[me], seal, ballot, None)]
+        promises = {me: answers[me].vote(seal.id) for me in promised}
+        return seals.known_choice(seal, answers.values()) or seals.proposal(self._members, promises)
 
-        The nodes join each other's newer incarnations and drop obsolete seals until nothing changes. Then all
-        must be in one incarnation, unsealed, with a voting majority in each cluster.
+    def _possible_proposals(self, seal: Seal, hosts: tuple[Host, ...]) -> set[Choice]:
+        proposals = set()
+        up = [me for me, host in enumerate(hosts) if host.own != _SILENT]
+        for reached in (each for count in range(len(up)) for each in combinations(up, count + 1)):
+            has_heard = self._without != "lives" and any(_tells_of_life(hosts[me]) for me in reached)
+            answers = {me: hosts[me].own for me in reached if not (has_heard and hosts[me].is_replaced)}
+            if any(own.seal(seal.id) for own in answers.values()):
+                proposals.add(self._would_propose(seal, answers))
+        return {choice for choice in proposals if choice}
+
+    def _recovers(self, nodes: tuple[Standing, ...]) -> bool:
+        """Whether the nodes get back to work, by following each other and with the help of ``unseal``.
+
+        They must end in one incarnation, unsealed, with a voting majority in each cluster.
         """
-        standings = {me: own for me, (own, _) in enumerate(nodes)}
-        for me, peer in permutations(standings, 2):
-            (theirs, begun_by), is_member = nodes[peer], self._cluster_of[me] == self._cluster_of[peer]
-            role = seals.role_in(standings[me], theirs.incarnation, str(begun_by), is_member and theirs.votes)
-            if role:
-                follower = Standing(theirs.incarnation, votes=role != "learner")
-                return self._recovers(_put(nodes, me, (follower, begun_by)))
-        for seal in {seal for own in standings.values() for seal in own.seals}:
-            is_void = any(seals.is_void(seal, members, standings) for members in self._members)
-            if is_void or seals.is_revocable(seal, standings, standings):
-                others = ((own, tuple(each for each in own.seals if each != seal), by) for own, by in nodes)
-                return self._recovers(tuple((replace(own, seals=kept), by) for own, kept, by in others))
-        is_settled = len({(own.incarnation, own.seals) for own in standings.values()}) == 1
-        has_voters = (
-            sum(standings[me].votes for me in each) >= majority(len(each)) for each in self._members
+        standings = {me: own for me, own in enumerate(nodes) if own != _SILENT}
+        for (me, own), (peer, theirs) in permutations(standings.items(), 2):
+            is_own_voter = self._cluster_of[me] == self._cluster_of[peer] and theirs.votes
+            if role := seals.role_in(own, theirs.incarnation, theirs.begun_by, is_own_voter):
+                follower = _begun(own, Seal(theirs.incarnation, theirs.begun_by), role)
+                return self._recovers(_put(nodes, me, follower))
+        if seal := max((seal for own in standings.values() for seal in own.seals), default=None):
+            choice, after = self._would_propose(seal, standings), list(nodes)
+            for me, own in standings.items():
+                if choice == "withdraw":
+                    after[me] = seals.with_withdrawal(own, seal.id, seal.number)
+                elif choice == "begin" and (role := seals.role_in(own, seal.number, seal.id, False)):
+                    after[me] = _begun(own, seal, role)
+            return tuple(after) != nodes and self._recovers(tuple(after))
+        up = [members for members in self._members if members[0] in standings]
+        has_voters = all(sum(nodes[me].votes for me in members) >= majority(len(members)) for members in up)
+        return has_voters and len({own.incarnation for own in standings.values()}) == 1
+
+
+def _begun(own: Standing, seal: Seal, role: seals.Role) -> Standing:
+    later = tuple(vote for vote in own.seal_votes if vote.number > seal.number)
+    return Standing(seal.number, role != "learner", seal_votes=later, begun_by=seal.id)
+
+
+def _is_wiped(node: Node) -> bool:
+    hosts = (node.host, *node.other_hosts)
+    return any(host.own.incarnation > 0 and not host.own.votes and not host.is_replaced for host in hosts)
+
+
+def _tells_of_life(host: Host) -> bool:
+    return host.knows_life or any(seal.lives for seal in host.own.seals)
+
+
+def _next_round(state: State, index: int, addressed: Collection[NodeId], phase: Phase, **changes: Any) -> State:
+    nodes = (
+        replace(
+            node,
+            answers=_put(node.answers, index, _NO_ANSWER),
+            is_addressed=_put(node.is_addressed, index, me in addressed),
         )
-        return is_settled and not standings[0].seals and all(has_voters)
+        for me, node in enumerate(state.nodes)
+    )
+    return _with_command(replace(state, nodes=tuple(nodes)), index, phase=phase, **changes)
 
 
-def _news(listener: Node, peer: Node, command: int) -> News:
-    if peer.begun_by != command:
-        return News.NONE
-    return News.FROM_OWN_VOTER if peer.cluster == listener.cluster and peer.own.votes else News.FROM_ANY_PEER
+def _announced(state: State, index: int, choice: Choice) -> State:
+    owner = int(state.commands[index].seal.id)
+    state = _next_round(state, index, (), Phase.DONE, choice=choice, ballot=0, has_heard_of_life=False)
+    return _with_command(state, owner, chosen=state.commands[owner].chosen or choice)
+
+
+def _with_node(state: State, me: NodeId, **changes: Any) -> State:
+    return replace(state, nodes=_put(state.nodes, me, replace(state.nodes[me], **changes)))
+
+
+def _with_command(state: State, index: int, **changes: Any) -> State:
+    return replace(state, commands=_put(state.commands, index, replace(state.commands[index], **changes)))
 
 
 def _put[Item](items: tuple[Item, ...], index: int, item: Item) -> tuple[Item, ...]:

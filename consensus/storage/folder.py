@@ -14,7 +14,7 @@ Layout::
       incarnation-<n>/checkpoint.sqlite3
       incarnation-<n>/clusters.json         the list of clusters (protocol/cluster_list.py)
       incarnation-<n>/id                    the id of the command that began it, if one did
-      incarnation-<n>/seals.json            the seals that stop it (protocol/seals.py), if any do
+      incarnation-<n>/seals.json            the seals that stop it, and the node's votes on seals (protocol/seals.py)
       restored-<id>/checkpoint.sqlite3      a state from a backup, with which that command will begin
       restored-<id>/history*                the history of that backup; see history.py
 """
@@ -25,7 +25,7 @@ import re
 import shutil
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import msgspec
 from msgspec.structs import replace
@@ -35,7 +35,7 @@ from consensus.core.step_io import Recovered
 from consensus.protocol.cluster_list import ClusterList, merged
 from consensus.protocol.messages.control import FEATURE_LEVEL
 from consensus.protocol.messages.rows import Row
-from consensus.protocol.seals import Seal
+from consensus.protocol.seals import Seal, Vote
 from consensus.protocol.shape import difference, lasting_shape, shape_of, was_recorded
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import BALLOT_NONE, Ballot, NodeId
@@ -54,6 +54,13 @@ _INCARNATION_NAME: Final = re.compile(r"incarnation-(\d{1,18})")
 _RESTORED_NAME: Final = re.compile(r"restored-([0-9a-f]{16}|\d{1,18})")
 UNKNOWN_INCARNATION: Final = 0
 """The incarnation number that a node with an empty folder uses until it learns the real number."""
+
+
+class _Seals(msgspec.Struct):
+    """The contents of ``seals.json``. Releases up to 0.12 stored only the list ``held``."""
+
+    held: tuple[Seal, ...]
+    votes: tuple[Vote, ...] = ()
 
 
 class OpenedIncarnation(NamedTuple):
@@ -96,6 +103,7 @@ class NodeFolder:
         self.begun_by = ""
         """The id of the command that began the active incarnation; empty if none did, or it is not known."""
         self.seals: tuple[Seal, ...] = ()
+        self.seal_votes: tuple[Vote, ...] = ()
         self.clusters: ClusterList = ()
         """The bank's list of clusters in the active incarnation; empty while the node has no data."""
         self._node = node
@@ -221,14 +229,10 @@ class NodeFolder:
             raise storage_error("labelling", self.path, error) from error
         self.label = new
 
-    def store_seals(self, seals: tuple[Seal, ...]) -> None:
-        """Store the seals durably in the active incarnation's folder, so that they end with the incarnation.
-
-        Raises:
-            StorageError: the disk fails.
-        """
-        self._store(_SEALS_FILE, seals)
-        self.seals = seals
+    def store_seals(self, seals: tuple[Seal, ...], votes: tuple[Vote, ...] = ()) -> None:
+        """Store the seals and the votes on seals durably. Raises StorageError if the disk fails."""
+        self._store(_SEALS_FILE, _Seals(seals, votes))
+        self.seals, self.seal_votes = seals, votes
 
     def store_clusters(self, clusters: ClusterList) -> None:
         """Store the list of clusters durably. Raises StorageError if the disk fails."""
@@ -245,10 +249,11 @@ class NodeFolder:
     def _read_beginning(self, folder: Path) -> None:
         id_path = folder / _ID_FILE
         self.begun_by = self.files.read(id_path).decode(errors="replace") if id_path.exists() else ""
-        self.seals = self._read(folder / _SEALS_FILE, tuple[Seal, ...])
+        stored = self._read(folder / _SEALS_FILE, _Seals | tuple[Seal, ...])
+        self.seals, self.seal_votes = (stored.held, stored.votes) if type(stored) is _Seals else (stored, ())
         self.clusters = self._read(folder / _CLUSTERS_FILE, tuple[Cluster, ...])
 
-    def _read[Items](self, path: Path, kind: type[Items]) -> Items:
+    def _read(self, path: Path, kind: object) -> Any:
         try:
             return msgspec.json.decode(self.files.read(path) if path.exists() else b"[]", type=kind)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
@@ -264,7 +269,7 @@ class NodeFolder:
         id: str = "",
         clusters: ClusterList = (),
     ) -> OpenedIncarnation:
-        """Start a new incarnation durably, and remove the earlier ones.
+        """Start a new incarnation durably, and remove the earlier ones. Votes on later seals are kept.
 
         Args:
             incarnation: the new number, which is higher than that of the active incarnation.
@@ -297,6 +302,8 @@ class NodeFolder:
                 files.replace_file(staging_folder / _ID_FILE, id.encode())
             if clusters:
                 files.replace_file(staging_folder / _CLUSTERS_FILE, msgspec.json.encode(merged(clusters)))
+            if votes := tuple(vote for vote in self.seal_votes if vote.number > incarnation):
+                files.replace_file(staging_folder / _SEALS_FILE, msgspec.json.encode(_Seals((), votes)))
             files.sync_folder(staging_folder)
             files.rename(staging_folder, self._incarnation_folder(incarnation))
             files.sync_folder(self.path)

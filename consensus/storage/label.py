@@ -38,11 +38,6 @@ class Label(_Level, frozen=True):
     Each maps to a fingerprint of the newest journal segment at that time. If one of these stamps reappears,
     it has come from a copy that was put over the folder (see stamp.py).
     """
-    revoked: int = 0
-    """The highest incarnation number of a revoked seal.
-
-    Some node may have begun that incarnation all the same, so the number is never used again.
-    """
 
 
 def read(files: Files, folder: Path) -> Label:

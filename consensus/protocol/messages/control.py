@@ -12,14 +12,14 @@ from consensus.protocol.messages.base import Message
 from consensus.protocol.topology import Cluster
 from consensus.protocol.types import ClusterId, NodeId
 
-PROTOCOL_VERSION = 5
-"""Processes of different versions refuse each other. Release 0.11 has 4, and earlier ones 2 or 3."""
-FEATURE_LEVEL = 10
+PROTOCOL_VERSION = 6
+"""Processes of different versions refuse each other. Release 0.12 has 5, 0.11 has 4, and earlier ones 2 or 3."""
+FEATURE_LEVEL = 11
 """Which stored data this release can read. A higher level needs a higher ``PROTOCOL_VERSION`` too.
 
 Level 3 has bulks, level 4 packed bulks, level 5 the bank's identity, level 6 convoys, level 7 zero
-transfers and convoys of any shape, level 8 convoys with mixed participants, level 9 opened accounts, and
-level 10 the list of clusters.
+transfers and convoys of any shape, level 8 convoys with mixed participants, level 9 opened accounts,
+level 10 the list of clusters, and level 11 votes on seals.
 """
 RESTORES_FROM = 10**9
 """The lowest incarnation number that may come from a restore by an early release.
@@ -86,9 +86,10 @@ class Welcome(Message, tag=121):
     * ``affiliation``: which bank the node belongs to.
     * ``begun_by``: the id of the command that began the incarnation (``protocol/seals.py``).
     * ``lives``: the lives of the replaced members; None from a learner, which may have forgotten some.
+    * ``withdrawn``: the ids of withdrawn seals, each with its incarnation number.
 
-    The node sends another Welcome when ``clusters`` or ``affiliation`` changes. A peer of another bank also
-    gets a Welcome before it is refused.
+    The node sends another Welcome when ``clusters``, ``affiliation`` or ``withdrawn`` changes. A peer of
+    another bank also gets a Welcome before it is refused.
     """
 
     version: int
@@ -100,6 +101,7 @@ class Welcome(Message, tag=121):
     affiliation: Affiliation = msgspec.field(default_factory=Affiliation)
     begun_by: str = ""
     lives: dict[NodeId, int] | None = None
+    withdrawn: dict[str, int] = msgspec.field(default_factory=dict)
 
 
 class Command(Message, tag=122):
