@@ -5,39 +5,35 @@ would pay from the second's account. So the restore stops all openings, asks the
 given out, and adds these to the backup's states as empty accounts.
 """
 
-import asyncio
-from collections import Counter
 from collections.abc import Callable, Collection
 
 from consensus.backups.backup_file import BackupError, ChangedMeanwhileError, Contents
-from consensus.client.admin_client import AdminClient
-from consensus.client.sealing import Sealing
+from consensus.client.sealing import Answers, Sealing
 from consensus.core.bank import openings
 from consensus.core.bank.state import BankState
-from consensus.protocol.types import ACCOUNTS_MAX, AccountId, ClusterId, Slot, majority
+from consensus.protocol.topology import Topology
+from consensus.protocol.types import ACCOUNTS_MAX, AccountId, ClusterId, majority
 
 
-async def keep(
-    fleet: AdminClient, command: Sealing, contents: Contents, report: Callable[[str], None]
-) -> None:
+async def keep(command: Sealing, contents: Contents, report: Callable[[str], None]) -> None:
     """Add the accounts that were opened after the backup to its ``contents``, without money.
 
     The restore, ``command``, is also set to give up if the bank opens further accounts meanwhile.
     """
-    saved = contents.last_account
-    await _last_given(fleet, command)  # what a leader had accepted by then is in its log at the next round
-    last = max(saved, await _last_given(fleet, command))
+    await command.send("pause_openings", {node: {} for node in command.nodes})
+    answers, saved = await command.ask(), contents.last_account
+    last = max(saved, _last_given(command.topology, answers))
     if last > saved:
         _add(contents.states, last)
         report(f"The accounts {saved + 1} to {last} were opened after the backup. They stay, and are empty.")
-    if not await _has_seen_all(fleet, command, contents):
+    if not _has_seen_all(command.topology, answers, contents):
         report(
             f"These nodes cannot tell whether accounts after {last} were opened since the backup. "
             f"The ids from {last + 1} on will be given anew."
         )
 
-    async def require_no_further() -> None:  # a node that has restarted, or was cut off, may have opened some
-        if await _last_given(fleet, command) > last:
+    def require_no_further(holders: Answers) -> None:  # a node that was cut off has ended its pause
+        if _last_given(command.topology, holders) > last:
             raise ChangedMeanwhileError(
                 "nothing was changed, since accounts were just opened; repeat the command"
             )
@@ -45,25 +41,25 @@ async def keep(
     command.when_sealed = require_no_further
 
 
-async def _last_given(fleet: AdminClient, command: Sealing) -> AccountId:
-    """Pause openings on all nodes, and return the highest id that the bank may have given out.
+def _last_given(topology: Topology, answers: Answers) -> AccountId:
+    """The highest id that the bank may have given out, in any incarnation that a node still has.
 
     An opening that is in some node's log, but that no node has applied, is assumed to commit. Each
     acknowledged opening is in a majority's logs, but no single node need have them all.
     """
-    answers = await asyncio.gather(*(fleet.ask_one(node, "pause_openings") for node in command.nodes))
-    replies = [(node, each) for node, each in zip(command.nodes, answers, strict=True) if each is not None]
-    newest = max((reply["incarnation"] for _, reply in replies), default=0)
-    last, applied, ahead = 0, dict[ClusterId, Slot](), dict[str, int]()
-    for node, reply in sorted(replies, key=lambda each: -each[1]["slot"]):
-        if reply["incarnation"] == newest:  # one that has missed a reset knows of ids that are free again
-            last = max(last, reply["last_account"])
-            applied_up_to = applied.setdefault(command.topology.cluster_by_node[node].id, reply["slot"])
-            ahead |= {tx: count for slot, tx, count in reply["ahead"] if slot > applied_up_to}
-    return min(last + sum(ahead.values()), ACCOUNTS_MAX)
+    highest = 0
+    for incarnation in {answer.incarnation for answer in answers.values()}:
+        given = {node: each.given_ids for node, each in answers.items() if each.incarnation == incarnation}
+        ahead: dict[str, int] = {}
+        for cluster in topology.clusters:
+            own = [given[node] for node in cluster.members if node in given]
+            applied = max((each.slot for each in own), default=0)
+            ahead |= {tx: count for each in own for slot, tx, count in each.ahead if slot > applied}
+        highest = max(highest, max(each.last_account for each in given.values()) + sum(ahead.values()))
+    return min(highest, ACCOUNTS_MAX)
 
 
-async def _has_seen_all(fleet: AdminClient, command: Sealing, contents: Contents) -> bool:
+def _has_seen_all(topology: Topology, answers: Answers, contents: Contents) -> bool:
     """Whether the nodes are sure to know of every account that was opened since the backup.
 
     An opening is stored on a majority. So they are sure if, in each cluster, every majority includes a voting
@@ -71,14 +67,11 @@ async def _has_seen_all(fleet: AdminClient, command: Sealing, contents: Contents
     """
     if (cut := contents.cut) is None:
         return False
-    witnesses = Counter(
-        status["cluster"]
-        for status in (await fleet.statuses(command.nodes)).values()
-        if (status["bank"], status["incarnation"]) == (cut.bank, cut.incarnation)
-        and status["role"] != "learner"
-    )
-    sizes = {cluster.id: len(cluster.members) for cluster in fleet.topology.clusters}
-    return all(witnesses[id] + majority(size) > size for id, size in sizes.items())
+    origin = cut.bank, cut.incarnation
+    witnesses = {
+        node for node, each in answers.items() if each.votes and (each.bank, each.incarnation) == origin
+    }
+    return all(len(set(each.members) - witnesses) < majority(len(each.members)) for each in topology.clusters)
 
 
 def _add(states: dict[ClusterId, BankState], last: AccountId) -> None:

@@ -38,12 +38,18 @@ from consensus.supervisor.consistent_cut import BankCut, CutError, take_cut
 STORE_TIMEOUT_S: Final = 120.0
 """The timeout for uploading a chunk. It is long because the last chunk makes the node check the whole state
 and write it to disk."""
+EFFECTS: Final = {
+    "begin": "the restore has taken effect",
+    "withdraw": "the restore has not taken effect",
+    None: "the restore may have taken effect",
+}
+"""What a choice for the restore's seal means."""
 
 
 class UnconfirmedError(BackupError):
     """The nodes have not confirmed the end of a restore.
 
-    Either the bank is restored, or it has kept its old data, and its nodes may still be stopped (*sealed*).
+    The bank is wholly restored, or has kept its data, or its nodes are sealed until ``unseal`` decides which.
     """
 
 
@@ -71,36 +77,53 @@ async def restore(
         OperatorError: a node refused the state, or another operator's command is using the bank.
         TimeoutError, ConnectionError: a node does not answer.
     """
-    with backup_archive.opened(path) as archive:
-        checked = await asyncio.to_thread(checking.check, archive, force=force, history=history)
-        contents, faults = checked.contents, checked.faults
-        _require_same_accounts(contents.metadata, await fleet.follow())
-        if faults:
-            report(f"The backup is torn: {'; '.join(faults)}.")
-        if not checked.inventories:
-            report("No history is restored, so statements will begin with the restored balances.")
-        async with fleet.exclusive("A restore"):
-            command = sealing.Sealing(fleet.topology, fleet.call, f"`{project.command('restore')}`")
-            await _require_quorums(command)
-            if not overwrite:
-                await _require_own_or_unused(fleet, command.nodes, contents.cut)
-            await given_ids.keep(fleet, command, contents, report)
-            topology = _with_adopted(command, contents, report)
-            if faults and folding.needs_folding(contents, topology):
-                raise TornError(f"{archive.name} is torn, so it fits only a bank with the same clusters")
-            states = await asyncio.to_thread(folding.first_states, contents, topology)
-            if books:  # first, or a crash could leave a restored payment without its key
-                await books.add(archive)
-            await _upload(fleet, command, states, archive, checked.inventories, report)
-            report("The bank is reset to the restored state.")
-            restored = await _begin(fleet, command, contents)
-        if not faults and restored.total != contents.metadata.total:
-            raise UnconfirmedError(
-                f"the bank has {restored.total:,}, the backup had {contents.metadata.total:,}"
-            )
-        if books:
-            await books.conclude(archive, restored.incarnation)
+    command = None
+    try:
+        with backup_archive.opened(path) as archive:
+            checked = await asyncio.to_thread(checking.check, archive, force=force, history=history)
+            contents, faults = checked.contents, checked.faults
+            _require_same_accounts(contents.metadata, await fleet.follow())
+            if faults:
+                report(f"The backup is torn: {'; '.join(faults)}.")
+            if not checked.inventories:
+                report("No history is restored, so statements will begin with the restored balances.")
+            async with fleet.exclusive("A restore"):
+                command = sealing.Sealing(fleet.topology, fleet.call, f"`{project.command('restore')}`")
+                await _require_quorums(command)
+                if not overwrite:
+                    await _require_own_or_unused(fleet, command.nodes, contents.cut)
+                await given_ids.keep(command, contents, report)
+                topology = _with_adopted(command, contents, report)
+                if faults and folding.needs_folding(contents, topology):
+                    raise TornError(f"{archive.name} is torn, so it fits only a bank with the same clusters")
+                states = await asyncio.to_thread(folding.first_states, contents, topology)
+                if books:  # first, or a crash could leave a restored payment without its key
+                    await books.add(archive)
+                await _upload(fleet, command, states, archive, checked.inventories, report)
+                report("The bank is reset to the restored state.")
+                restored = await _begin(fleet, command, contents)
+            if not faults and restored.total != contents.metadata.total:
+                raise UnconfirmedError(
+                    f"the bank has {restored.total:,}, the backup had {contents.metadata.total:,}"
+                )
+            if books:
+                await books.conclude(archive, restored.incarnation)
+    except asyncio.CancelledError:
+        report(await _effect_after_interruption(command))
+        raise
     return contents.metadata._replace(total=restored.total)
+
+
+async def _effect_after_interruption(command: sealing.Sealing | None) -> str:
+    """Finish or withdraw an interrupted restore, so that no node stays sealed, and say which it was."""
+    if command is None or command.seal is None:
+        return f"Interrupted: {EFFECTS['withdraw']}."
+    try:
+        _, choice, obstacle = await command.settle(command.seal)
+    except OperatorError as error:
+        choice, obstacle = None, str(error)
+    remedy = f" But {obstacle}. Start what is missing, and run `{project.command('unseal')}`."
+    return f"Interrupted: {EFFECTS[choice or command.choice]}.{remedy if obstacle else ''}"
 
 
 async def restore_only_keys(fleet: AdminClient, path: Path, books: site_books.Restoration) -> None:
@@ -163,8 +186,7 @@ async def _begin(fleet: AdminClient, command: sealing.Sealing, contents: Content
         raise BackupError(str(error)) from error
     except (TimeoutError, ConnectionError, OperatorError, CutError) as error:
         raise UnconfirmedError(
-            f"the restore is not confirmed: {error}. The bank is wholly restored, or has kept its data. "
-            f"If it stays stopped, `{project.command('unseal')}` frees its nodes"
+            f"{EFFECTS[command.choice if command.seal else 'withdraw']}, but did not end as it should: {error}"
         ) from error
 
 
@@ -188,11 +210,10 @@ def _with_adopted(command: sealing.Sealing, contents: Contents, report: Report) 
         if (heir := after.heir_of(own)) != own:
             report(f"Cluster {own} does not serve in this bank, so cluster {heir} takes what it had.")
 
-    async def require_same_list() -> None:
+    def require_same_list(holders: sealing.Answers) -> None:
         if command.topology.cluster_by_id.keys() != before.cluster_by_id.keys():
             raise ChangedMeanwhileError("nothing was changed, since a cluster just came or went; try again")
-        if check is not None:
-            await check()
+        check(holders)
 
     command.when_sealed = require_same_list
     return after

@@ -40,7 +40,9 @@ async def _unseal(options: dict[str, Any]) -> int:
         if choice:
             sys.stdout.write(f"{seal.title} had left a seal. {OUTCOMES[choice]}\n")
         if obstacle:
-            command.print_error("unseal", f"{seal.title} has left a seal, which stays on some nodes: {obstacle}")
+            command.print_error(
+                "unseal", f"{seal.title} has left a seal, which stays on some nodes: {obstacle}"
+            )
     if not results:
         sys.stdout.write("No node that answers is sealed.\n")
     if silent := [node for node in admin.topology.nodes if node not in sealing.nodes]:

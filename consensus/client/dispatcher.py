@@ -49,7 +49,7 @@ from consensus.protocol.messages.client import (
 )
 from consensus.protocol.messages.control import Welcome
 from consensus.protocol.topology import Topology
-from consensus.protocol.types import ZERO_PREFIX, AccountId, ClusterId, NodeId, SessionId, TxId, payer_of
+from consensus.protocol.types import ZERO_PREFIX, AccountId, ClusterId, SessionId, TxId, payer_of
 
 TICK_S: Final = 0.05
 OUTSTANDING_MAX: Final = 16_384
@@ -82,7 +82,6 @@ class Dispatcher:
         self.topology = topology
         self._heard = HeardList(topology)
         self.incarnation = 0
-        self._incarnation_by_node: dict[NodeId, int] = {}
         """The incarnation that each node has reported last."""
         self.directory = Directory(topology)
         self.owner_of = self.directory.owner
@@ -375,7 +374,7 @@ class Dispatcher:
     def link_up(self, link: NodeLink, incarnation: int) -> None:
         assert link.welcome is not None
         self._follow_identity()
-        self._on_welcome(link, link.welcome)
+        self._on_welcome(link.welcome)
         self._readiness_changed.set()
         # A retired node stays in its incarnation, so it only shows the way.
         if link.node.id in self.topology.nodes and self._adopt_incarnation(link, incarnation):
@@ -424,7 +423,7 @@ class Dispatcher:
             elif message_type is Settled:
                 self._settling.on_settled(message)
             elif message_type is Welcome:
-                self._on_welcome(link, message)
+                self._on_welcome(message)
 
     def _on_replies(self, link: NodeLink, message: Replies) -> None:
         session = self.sessions.get(message.session)
@@ -462,7 +461,7 @@ class Dispatcher:
 
     # --- changes of the bank ----------------------------------------------
 
-    def _on_welcome(self, link: NodeLink, welcome: Welcome) -> None:
+    def _on_welcome(self, welcome: Welcome) -> None:
         if self._heard.hear(welcome.incarnation, welcome.clusters, welcome.places):
             self._follow(self._heard.topology)
 
@@ -511,7 +510,6 @@ class Dispatcher:
         former, self._bank = self._bank, self.identity.name
         if former and former != self._bank:
             self.incarnation = 0  # each bank counts its own
-            self._incarnation_by_node.clear()
             self._heard.forget()
             self._reset()
 
@@ -521,7 +519,6 @@ class Dispatcher:
             return False
         if incarnation > self.incarnation:
             old_incarnation, self.incarnation = self.incarnation, incarnation
-            self._incarnation_by_node[link.node.id] = incarnation
             self._readiness_changed.set()
             if old_incarnation:  # 0 means that this is the first contact, not a reset
                 self._reset()

@@ -275,7 +275,9 @@ class Sealing:
     async def _vote(self, seal: Seal, answers: Answers, ballot: int, choice: Choice | None) -> Answers:
         """Have nodes promise ``ballot``, or accept ``choice`` in it. Returns the answers of those that do."""
         request = {"seal": msgspec.to_builtins(seal), "ballot": ballot, "choice": choice}
-        return _answers(await self.send("vote", {n: request | {"ticket": answers[n].ticket} for n in answers}))
+        return _answers(
+            await self.send("vote", {n: request | {"ticket": answers[n].ticket} for n in answers})
+        )
 
     async def _announce_beginning(
         self, seal: Seal, clusters: Collection[Cluster], answers: Answers, hold_s: float = 0.0

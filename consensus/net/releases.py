@@ -10,7 +10,7 @@ from consensus.net.wire import MALFORMED, UNKNOWN_VERSION, Wire
 from consensus.protocol.messages.control import PROTOCOL_VERSION, Hello
 
 _CANNOT: Final = " cannot work with "
-_RELEASE_BY_VERSION: Final = {4: "release 0.11"}
+_RELEASE_BY_VERSION: Final = {4: "release 0.11", 5: "release 0.12"}
 _own_release = cache(project.version)
 
 

@@ -14,7 +14,6 @@ from functools import partial
 from typing import Any, Final
 
 import msgspec
-from msgspec.structs import replace
 
 from consensus import project
 from consensus.client.history import Replicas, Source

@@ -470,7 +470,9 @@ def _tells_of_life(host: Host) -> bool:
     return host.knows_life or any(seal.lives for seal in host.own.seals)
 
 
-def _next_round(state: State, index: int, addressed: Collection[NodeId], phase: Phase, **changes: Any) -> State:
+def _next_round(
+    state: State, index: int, addressed: Collection[NodeId], phase: Phase, **changes: Any
+) -> State:
     nodes = (
         replace(
             node,

@@ -4,7 +4,6 @@ from msgspec.structs import replace
 
 from consensus.client import admin_client, sealing
 from consensus.client.sealing import Sealing
-from consensus.net.peers import Peers
 from consensus.node import runtime
 from consensus.node.operator import CommandHandler
 from consensus.protocol import seals
@@ -18,15 +17,16 @@ def any_node_speaks_for_its_cluster(patch):
 
 def a_sealed_node_goes_on(patch):
     """Defect 56."""
-    patch.setattr(runtime.Node, "set_seals", lambda node, new: node.folder.store_seals(new))
+    patch.setattr(
+        runtime.Node, "store_seals", lambda node, new: node.folder.store_seals(new.seals, new.seal_votes)
+    )
 
 
 def a_late_seal_needs_no_ticket(patch):
     """Defect 57."""
 
     def seal(handler, args, wire):
-        handler._node.set_seals((args.seal,))
-        handler._may_begin.add(args.seal.id)
+        handler._node.store_seals(replace(handler._node.standing, seals=(args.seal,)))
 
     patch.setattr(CommandHandler, "_seal", seal)
 
@@ -55,9 +55,9 @@ def a_latecomer_is_a_learner(patch):
     patch.setattr(runtime, "role_in", role_in)
 
 
-def only_voters_withdraw_a_seal(patch):
+def only_unsealed_nodes_withdraw_a_seal(patch):
     """Defect 71."""
-    patch.setattr(seals, "is_revocable", lambda seal, members, standings: False)
+    patch.setattr(seals, "to_ask", lambda seal, _, answers: [n for n in answers if not answers[n].seals])
 
 
 def a_latecomer_has_a_head_start(patch):
@@ -73,23 +73,30 @@ def a_welcome_tells_no_lives(patch):
     patch.setattr(runtime.Node, "lives", {})
 
 
-def a_revoke_spares_the_begin(patch):
-    patch.setattr(CommandHandler, "_revoke", lambda self, args, wire: self._node.revoke_seals(args.number))
+def a_command_begins_without_a_vote(patch):
+    """Defect 74."""
+
+    async def in_later_ballots(sealing, seal, answers, ballot, choice):
+        return await vote(sealing, seal, answers, ballot, choice) if ballot else answers
+
+    vote = Sealing._vote
+    patch.setattr(Sealing, "_vote", in_later_ballots)
 
 
-def a_revoke_spares_old_welcomes(patch):
-    patch.setattr(Peers, "redial", lambda peers: None)
+def a_vote_needs_no_ticket(patch):
+    patch.setattr(CommandHandler, "_checked_seal", lambda handler, args: args.seal)
 
 
-def a_revoked_number_is_used_again(patch):
-    def overlooking(standings, above=0):
-        return seals.next_number([replace(standing, revoked=0) for standing in standings], above)
-
-    patch.setattr(admin_client, "next_number", overlooking)
+def a_welcome_tells_no_withdrawals(patch):
+    patch.setattr(runtime.Node, "withdrawn", {})
 
 
 def seals_are_only_in_memory(patch):
-    patch.setattr(NodeFolder, "store_seals", lambda folder, new: setattr(folder, "seals", new))
+    patch.setattr(
+        NodeFolder,
+        "store_seals",
+        lambda folder, held, votes: vars(folder).update(seals=held, seal_votes=votes),
+    )
 
 
 def an_acknowledged_seal_counts(patch):
@@ -107,7 +114,7 @@ def an_acknowledged_seal_counts(patch):
 
 
 def a_seal_carries_no_lives(patch):
-    patch.setattr(sealing, "Seal", lambda *fields: replace(seals.Seal(*fields), lives=()))
+    patch.setattr(sealing, "Seal", lambda *given, **named: replace(seals.Seal(*given, **named), lives=()))
 
 
 def a_node_of_any_shape_is_sealed(patch):

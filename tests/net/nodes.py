@@ -40,6 +40,7 @@ class Owner:
     def __init__(self, incarnation: int = 3) -> None:
         self.incarnation = incarnation
         self.begun_by = ""
+        self.withdrawn = {}
         self.lives = None
         self.membership = OpenDoor()
         self.clock = LamportClock()

@@ -153,7 +153,7 @@ async def test_audit_started_at_the_leader_is_reported_by_every_node(bank: Bank)
         ("begin", {"id": "../lock"}, "matching regex"),
         ("begin", {"id": "a" * 16}, "lost that command's seal"),
         ("seal", {"seal": {"number": 2, "id": "a" * 16}, "ticket": ""}, "since it was asked"),
-        ("unseal", {"id": 2}, "Expected `str`, got `int`"),
+        ("unseal", {"id": 2, "number": 2}, "Expected `str`, got `int`"),
         ("link", {"to": 1, "cut": True}, "node 1 has no link to node 1"),
         ("link", {"to": 9, "cut": True}, "node 1 has no link to node 9"),
         ("link", {"to": 2, "loss": 1.5}, "Expected `float` <= 1.0"),

@@ -89,7 +89,7 @@ class Stepped(AdminClient):
         elif name == "restore":
             await self.step(f"restore {self.topology.cluster_by_node[node].id}")
         else:  # a command can also end when only one node is sealed, or has begun
-            await self.step(f"{name} the others" if name in ("seal", "begin") and node != 1 else name)
+            await self.step(f"{name} the others" if name in ("seal", "vote", "begin") and node != 1 else name)
         return await super().call(node, name, **arguments)
 
 
@@ -280,7 +280,7 @@ async def kill_at(world, command, step):
     if is_decided and "begin" not in admin.steps[:step]:
         await world.unclaimed()
         note = (await world.admin.call(1, "status"))["note"]
-        assert "keeps its data" in note and "unseal` frees the node" in note
+        assert "unseal`" in note
         assert await world.start(command)[1] == DONE
     await world.check(*([{"restore": SAVED, "reset": INITIAL}[command]] if is_decided else []))
     return True

@@ -25,7 +25,7 @@ from consensus.client.keyed_sessions import KeyedSessions
 from consensus.client.results import BulkResult, ReadValues, Run, TxResult, from_outcome
 from consensus.client.statement import Line, Request, Statement
 from consensus.core.bank.origin import Ancestor, Origin
-from consensus.protocol import codec
+from consensus.protocol import codec, seals
 from consensus.protocol.births import Birth, opening_count
 from consensus.protocol.messages import control
 from consensus.protocol.messages.bulk import NOT_RUN
@@ -460,34 +460,39 @@ def _after(progress: Progress, flight: Flight, result: TxResult) -> Progress:
 
 
 class FakeSeals:
-    """A node's part in a reset. Each method answers the command of its name."""
+    """A node's part in a reset, by the real rules. Each method answers the command of its name."""
 
     def __init__(self) -> None:
-        self.incarnation = 1
-        self.seals: dict[str, dict[str, Any]] = {}
+        self.standing = seals.Standing(1, votes=True)
+
+    @property
+    def incarnation(self) -> int:
+        return self.standing.incarnation
 
     def formation(self) -> dict[str, Any]:
-        standing = {"incarnation": self.incarnation, "votes": True, "seals": list(self.seals.values())}
         topology = {"bank": "", "members": "", "shape": {}, "lease_ms": 0}
-        return standing | topology | {"ticket": "t", "lives": {}}
+        return msgspec.to_builtins(self.standing) | topology | {"ticket": "t", "lives": {}}
 
     def seal(self, seal: dict[str, Any], ticket: str) -> dict[str, Any]:
-        self.seals[seal["id"]] = seal
+        held = (*self.standing.seals, msgspec.convert(seal, seals.Seal))
+        self.standing = msgspec.structs.replace(self.standing, seals=held)
         return {}
 
-    def revoke(self, ticket: str, number: int) -> dict[str, Any]:
-        return {}
+    def vote(self, seal: dict[str, Any], ticket: str, ballot: int, choice: Any) -> dict[str, Any]:
+        self.standing = seals.with_vote(self.standing, msgspec.convert(seal, seals.Seal), ballot, choice)
+        return self.formation()
 
-    def unseal(self, id: str) -> dict[str, Any]:
-        self.seals.pop(id, None)
+    def unseal(self, id: str, number: int) -> dict[str, Any]:
+        self.standing = seals.with_withdrawal(self.standing, id, number)
         return {}
 
     def begin(self, id: str, hold_ms: float) -> dict[str, Any]:
-        self.incarnation, self.seals = self.seals[id]["number"], {}
+        if seal := self.standing.seal(id):
+            self.standing = seals.Standing(seal.number, votes=True, begun_by=id)
         return {}
 
 
-SEAL_COMMANDS = ("formation", "seal", "revoke", "unseal", "begin")
+SEAL_COMMANDS = ("formation", "seal", "vote", "unseal", "begin")
 
 
 class FakeWorker:
@@ -525,7 +530,7 @@ class FakeWorker:
             "established": self.node == self.leader,
             "state": self.state,
             "formed": True,
-            "sealed": "".join(seal["title"] for seal in self.seals.seals.values()),
+            "sealed": "".join(seal.title for seal in self.seals.standing.seals),
             "ballot": [1, self.leader],
             "leader": self.leader,
             "watermark": 7,

@@ -477,22 +477,24 @@ async def test_reset_waits_for_the_killed_nodes_that_it_restarts(
     assert {worker.seals.incarnation for worker in workers.values()} == {2}
 
 
-@pytest.mark.parametrize(("sealed", "incarnation"), [((1, 2, 3, 4, 5), 3), ((1, 2, 3, 4), 1)])
-async def test_site_finishes_its_interrupted_reset_only_if_that_has_stopped_every_cluster(
-    site: Site, workers: Workers, monkeypatch: pytest.MonkeyPatch, sealed: tuple[int, ...], incarnation: int
+@pytest.mark.parametrize(("accepted", "incarnation"), [((1, 2, 4, 5), 2), ((1, 2, 3, 4), 1)])
+async def test_site_finishes_an_interrupted_reset_only_if_that_may_have_been_chosen(
+    site: Site, workers: Workers, monkeypatch: pytest.MonkeyPatch, accepted: tuple[int, ...], incarnation: int
 ) -> None:
     from bankweb.orchestration import actions
     from bankweb.orchestration.node_connections import connections
 
     monkeypatch.setattr(actions, "SETTLE_PAUSE_S", 0.01)
-    seal = {"number": 2, "id": "a", "title": actions.RESET_TITLE, "clusters": [1, 2]}
-    for node in sealed:
-        workers[node].seals.seal(seal, "t")
+    seal = {"number": 2, "id": "a", "title": actions.RESET_TITLE, "clusters": [1, 2], "is_voted_on": True}
+    for node, worker in workers.items():
+        worker.seals.seal(seal, "t")
+        if node in accepted:
+            worker.seals.vote(seal, "t", 0, "begin")
     status = workers[1].status
     connections().nodes[1].status = status
     assert "A reset from the site has stopped" in (await site.get("/")).text
     actions.SealsLeftBehind().on_report(1, status)
-    await until(lambda: not any(worker.seals.seals for worker in workers.values()))
+    await until(lambda: not any(worker.seals.standing.seals for worker in workers.values()))
     await workers[1].report()
     assert {worker.seals.incarnation for worker in workers.values()} == {incarnation}
 

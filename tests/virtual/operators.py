@@ -13,7 +13,6 @@ from consensus.client.errors import OperatorError
 from consensus.client.results import UNKNOWN
 from consensus.client.sealing import Sealing
 from consensus.history.holdings import Span, without
-from consensus.protocol.seals import is_void
 from consensus.redistribution.mover import AccountMove, BankResetError, Mover
 from consensus.supervisor.consistent_cut import CutError, take_cut
 from consensus.verification.checker.history import AUDIT, BACKUP
@@ -195,15 +194,15 @@ class Operators:
         await until(lambda: len(self._bank.nodes) == len(self._topology.nodes))
         if any(node.folder.seals for node in self._bank.nodes.values()):
             async with self._bank.admin() as admin:
-                await Sealing(self._topology, admin.call, "The site").settle()
+                await Sealing(self._topology, admin.call, "The site").unseal()
             self._world.seen["seals settled"] += 1
 
     async def _call_or_break(self, call, node, name, **arguments):
         """Under faults, a step of the command loses its request or its reply."""
         if name == "begin":
             self._check_that_no_cluster_serves(arguments["id"])
-        is_faulty = self._world.plan.faults and name in ("formation", "seal", "unseal", "begin")
-        if not is_faulty or self._breaks.random() > BREAKS_PER_RESET / (4 * len(self._topology.nodes)):
+        is_faulty = self._world.plan.faults and name in ("formation", "seal", "vote", "unseal", "begin")
+        if not is_faulty or self._breaks.random() > BREAKS_PER_RESET / (5 * len(self._topology.nodes)):
             return await call(node, name, **arguments)
         self._world.seen[f"broken {name}"] += 1
         if self._breaks.random() < 0.5:
@@ -213,8 +212,15 @@ class Operators:
     def _check_that_no_cluster_serves(self, id):
         standings = {me: node.standing for me, node in self._bank.nodes.items()}
         for seal in filter(None, (each.seal(id) for each in standings.values())):
+            free = {
+                me
+                for me, own in standings.items()
+                if own.votes and not own.seals and own.incarnation < seal.number
+            }
             for cluster in self._topology.clusters:
-                assert not is_void(seal, cluster.members, standings), f"cluster {cluster.id} is not stopped"
+                assert seal.joins or 2 * len(free & set(cluster.members)) <= len(cluster.members), (
+                    f"cluster {cluster.id} is not stopped"
+                )
 
 
 def before_upload(step):

@@ -10,6 +10,7 @@ from consensus.client.bank import BankClient
 from consensus.client.errors import OperatorError
 from consensus.client.formation import FormationError
 from consensus.client.sealing import Sealing, UnconfirmedError
+from consensus.protocol.seals import Seal
 from consensus.protocol.topology_hosts import with_new_cluster
 from consensus.supervisor import audit
 from tests.virtual.bank import Setup, on_virtual_bank, until
@@ -229,13 +230,11 @@ async def test_a_sealed_node_stores_no_change_until_it_is_freed(bank):
     async with bank.admin() as admin:
         with losing("enrol", bank.nodes) as lost, pytest.raises(FormationError):
             await init(bank)
-        with losing("seal", [1, 2]), losing("unseal", [3]):
-            sealing = Sealing(await admin.follow(), admin.call, "A reset")
-            with pytest.raises(UnconfirmedError):
-                await sealing.begin(await sealing.ask(), 2)
+        sealing = Sealing(await admin.follow(), admin.call, "A reset")
+        await sealing.put_seal(Seal(2, sealing.id), {3: (await sealing.ask())[3]})
         for node, command, arguments in lost[:3]:
             await admin.call(node, command, **arguments)
         await asyncio.sleep(1)
         assert [len(bank.nodes[node].folder.clusters) for node in (1, 2, 3)] == [2, 2, 1]
-        await admin.call(3, "unseal", id=sealing.id)
+        await admin.call(3, "unseal", id=sealing.id, number=2)
         await until(lambda: len(bank.nodes[3].folder.clusters) == 2)

@@ -138,7 +138,9 @@ def test_an_upload_that_is_replaced_is_whole_or_gone(disk, node):
 
 def test_a_seal_and_the_id_of_an_incarnation_survive_a_power_cut(disk, node):
     node.store_seals((Seal(2, "a"),))
-    assert contents(node.path / "incarnation-1/seals.json", disk.now()) == {msgspec.json.encode(node.seals)}
+    assert contents(node.path / "incarnation-1/seals.json", disk.now()) == {
+        msgspec.json.encode({"held": node.seals, "votes": []})
+    }
     os.close(node.begin(2, learner=False, id="a").journal.current.fd)
     assert contents(node.path / "incarnation-2/id", disk.now()) == {b"a"}
 

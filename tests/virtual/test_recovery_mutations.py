@@ -16,6 +16,7 @@ from tests.virtual import test_cluster_list as listing
 from tests.virtual import test_lagging_members as lagging
 from tests.virtual import test_late_resets as resets
 from tests.virtual import test_minorities as minorities
+from tests.virtual import test_seal_choices as choices
 from tests.virtual import test_seals
 from tests.virtual.bank import MEMORY_FOLDER
 
@@ -229,24 +230,20 @@ DETECTIONS = [
         "would count",
     ),
     (
-        seals.only_voters_withdraw_a_seal,
+        seals.only_unsealed_nodes_withdraw_a_seal,
         minorities.test_a_leftover_seal_and_a_lost_disk_do_not_stop_the_bank,
         "stays stopped",
     ),
     (
-        seals.a_revoke_spares_the_begin,
-        minorities.test_a_late_begin_does_nothing_where_the_withdrawal_has_left_the_seal,
+        seals.a_command_begins_without_a_vote,
+        choices.test_a_replaced_host_that_had_begun_erases_nothing_when_it_returns,
         "has erased",
     ),
+    (seals.a_vote_needs_no_ticket, choices.test_a_withdrawal_outlives_every_disk, "has accepted"),
     (
-        seals.a_revoke_spares_old_welcomes,
-        minorities.test_the_welcome_of_a_lost_disk_does_nothing_after_the_withdrawal,
-        "has erased",
-    ),
-    (
-        seals.a_revoked_number_is_used_again,
-        minorities.test_a_late_proposal_of_a_withdrawn_reset_does_not_count_in_the_next_one,
-        "the members differ",
+        seals.a_welcome_tells_no_withdrawals,
+        choices.test_a_node_that_was_down_learns_the_withdrawal_from_its_peers,
+        "stays sealed",
     ),
     (
         seals.a_stored_change_counts,

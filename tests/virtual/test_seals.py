@@ -67,6 +67,22 @@ async def reset(bank):
         return await admin.reset()
 
 
+async def unseal(bank):
+    """The choice for each seal, or why nodes stay sealed."""
+    async with bank.admin() as admin, admin.exclusive("An unsealing"):
+        results = await Sealing(admin.topology, admin.call, "An unsealing").unseal()
+    return [each.obstacle or each.choice for each in results]
+
+
+async def leave_seals(bank, nodes, command=reset):
+    """The command dies when it has sealed ``nodes``. Returns the seal."""
+    others = [node for node in bank.nodes if node not in nodes]
+    with losing("seal", others), losing("vote", bank.nodes), losing("unseal", bank.nodes):
+        with pytest.raises((UnconfirmedError, restoring.UnconfirmedError)):
+            await command(bank)
+    return bank.nodes[nodes[0]].folder.seals[-1]
+
+
 async def begin_a_restore_only_at_node_3(bank):
     await save(bank)
     others = [node for node in bank.nodes if node != 3]
@@ -213,34 +229,6 @@ async def test_a_restore_can_be_repeated_while_a_node_is_down(bank):
     bank.start(3)
     await bank.healthy()
     assert await has_kept_the_payment(bank) and await balances(bank) == SAVED
-
-
-@on_virtual_bank(THREE)
-async def test_a_seal_that_has_not_stopped_the_bank_is_withdrawn_and_never_finished(bank):
-    with losing("seal", [1, 2]), losing("unseal", [3]), pytest.raises(UnconfirmedError, match="stay sealed"):
-        await reset(bank)
-    assert await pays(bank) and bank.nodes[3].folder.seals
-    async with bank.admin() as admin:
-        unsure = Sealing(bank.topology, admin.call, "A reset")
-        unsure.nodes = [2, 3]
-        assert await unsure.settle() is None and bank.nodes[3].folder.seals
-        assert await Sealing(bank.topology, admin.call, "A reset").settle() is None
-    bank.kill(1)
-    assert await has_kept_the_payment(bank)
-
-
-@on_virtual_bank(SIX)
-async def test_a_reset_that_has_stopped_the_bank_is_finished_only_by_its_own_kind(bank):
-    await save(bank)
-    with losing("begin", bank.nodes), pytest.raises(UnconfirmedError):
-        await reset(bank)
-    bank.kill(6)  # it may have begun, so the seal cannot be withdrawn
-    async with bank.admin() as admin:
-        assert await Sealing(bank.topology, admin.call, "Another command").settle() is None
-        assert not await pays(bank)
-        finish = await Sealing(bank.topology, admin.call, "A reset").settle()
-        await finish()
-    assert await balances(bank) == INITIAL
 
 
 @on_virtual_bank(replace(THREE, lease=True))

@@ -1,0 +1,281 @@
+"""An interrupted reset or restore is finished or withdrawn, once and for all (docs/protocol/incarnations.md)."""
+
+import asyncio
+import json
+import logging
+from contextlib import suppress
+from dataclasses import replace
+from unittest import mock
+
+import pytest
+
+from consensus.backups import restoring
+from consensus.cli.replace import with_node_replaced
+from consensus.client import formation
+from consensus.client.admin_client import AdminClient
+from consensus.client.sealing import UnconfirmedError
+from consensus.protocol.topology_hosts import with_new_cluster
+from tests.virtual.bank import on_virtual_bank, until
+from tests.virtual.test_history_backups import named
+from tests.virtual.test_restores import INITIAL, SAVED, THREE, balances, lose_disk, restore, save
+from tests.virtual.test_seals import SIX, has_kept_the_payment, leave_seals, losing, part, pays, reset, unseal
+
+pytestmark = pytest.mark.long
+
+
+async def accept_only_at(bank, nodes, command=reset):
+    """The command seals every node, and its "begin" is accepted by ``nodes``. Returns the lost requests."""
+    others = [node for node in bank.nodes if node not in nodes]
+    with losing("vote", others) as lost, losing("begin", bank.nodes):
+        with pytest.raises((UnconfirmedError, restoring.UnconfirmedError)):
+            await command(bank)
+    return lost
+
+
+def incarnations(bank):
+    return {node.incarnation for node in bank.nodes.values()}
+
+
+@pytest.mark.parametrize("down", [[], [3], [4, 5, 6]], ids=str)
+@on_virtual_bank(SIX)
+async def test_one_cluster_withdraws_a_seal_on_which_nobody_has_voted(bank, down):
+    assert await pays(bank)
+    await accept_only_at(bank, [])
+    for node in down:
+        bank.kill(node)
+    assert await unseal(bank) == ["withdraw"]
+    assert not any(node.folder.seals for node in bank.nodes.values()) and incarnations(bank) == {1}
+
+
+@on_virtual_bank(SIX)
+async def test_a_node_that_was_down_learns_the_withdrawal_from_its_peers(bank):
+    await save(bank)
+    await accept_only_at(bank, [4, 5, 6], restore)
+    bank.kill(4), bank.kill(5), bank.kill(6)
+    assert await unseal(bank) == ["withdraw"]
+    bank.start(4), bank.start(5), bank.start(6)
+    await asyncio.sleep(2)
+    assert not bank.nodes[4].folder.seals, "it stays sealed"
+    assert not list(bank.folder.glob("**/restored-*"))
+
+
+@on_virtual_bank(SIX)
+async def test_a_restore_that_may_have_been_chosen_is_finished_once_every_cluster_has_a_majority(bank):
+    await save(bank)
+    assert await pays(bank)
+    await accept_only_at(bank, [1, 2, 4], restore)
+    bank.kill(5), bank.kill(6)
+    (obstacle,) = await unseal(bank)
+    assert "nodes 5 and 6 cannot take part" in obstacle and incarnations(bank) == {1}
+    bank.start(5)
+    await asyncio.sleep(1)
+    assert await unseal(bank) == ["begin"]
+    assert await balances(bank) == SAVED and not await has_kept_the_payment(bank)
+
+
+@on_virtual_bank(THREE)
+async def test_a_node_that_has_missed_the_seal_helps_to_finish_a_restore_without_its_state(bank):
+    await save(bank)
+    assert await pays(bank)
+    with losing("seal", [1]):
+        await accept_only_at(bank, [2, 3], restore)
+    await lose_disk(bank, 3)
+    await asyncio.sleep(1)
+    assert await unseal(bank) == ["begin"]
+    await bank.healthy()
+    await bank.caught_up()
+    assert await balances(bank) == SAVED and not await has_kept_the_payment(bank)
+    assert len({node.replica.machine.state.digest() for node in bank.nodes.values()}) == 1
+
+
+@on_virtual_bank(replace(THREE, lease=True))
+async def test_whoever_finishes_a_reset_waits_out_the_leases(bank):
+    await save(bank)
+    with losing("seal", [1]):
+        await accept_only_at(bank, [2, 3])
+    loop, call, sent_s = asyncio.get_running_loop(), AdminClient.call, {}
+
+    async def timed(admin, node, name, **arguments):
+        sent_s[name] = loop.time()
+        return await call(admin, node, name, **arguments)
+
+    with mock.patch.object(AdminClient, "call", timed):
+        assert await unseal(bank) == ["begin"]
+    assert sent_s["begin"] - sent_s["vote"] >= bank.topology.timings.election_min_ms / 1e3
+
+
+@on_virtual_bank(THREE)
+async def test_a_withdrawal_outlives_every_disk(bank):
+    assert await pays(bank)
+    late = await accept_only_at(bank, [])
+    assert await unseal(bank) == ["withdraw"]
+    for node in (1, 2, 3):
+        await bank.healthy()
+        await lose_disk(bank, node)
+    await bank.healthy()
+    assert all(node.withdrawn for node in bank.nodes.values())
+    bank.nodes[1].folder.store_seals((), ())  # as if it had yet to hear its peers
+    async with bank.admin() as admin:
+        for node, name, arguments in late:
+            assert not await admin.ask_one(node, name, **arguments), "a node has accepted a late proposal"
+    assert await has_kept_the_payment(bank)
+
+
+@on_virtual_bank(THREE)
+async def test_votes_on_a_later_seal_outlast_the_beginning_of_an_earlier_one(bank):
+    await accept_only_at(bank, [1, 2, 3])
+    later = await leave_seals(bank, [1, 2, 3])
+    assert await unseal(bank) == ["withdraw", "begin"]
+    bank.kill(1), bank.start(1)
+    await bank.healthy()
+    assert incarnations(bank) == {2} and bank.nodes[1].withdrawn == {later.id: 3}
+
+
+async def return_of_the_replaced_host(bank, former):
+    """All nodes stop, and the first host of node 3 starts before the others."""
+    logging.getLogger("consensus").handlers = [logging.NullHandler()]  # a rejected node logs an error
+    bank._on_exit = lambda node, task: task.cancelled() or bank.kill(node, cuts_power=False)
+    for node in list(bank.nodes):
+        await bank.stop(node)
+    bank.wipe(3)
+    (bank.folder / "replaced").rename(bank.folder_of(3))
+    present, bank.topology = bank.topology, former
+    bank.start(3)
+    await asyncio.sleep(1)
+    bank.topology = present
+    bank.start(1), bank.start(2)
+    await asyncio.sleep(3)
+
+
+async def replace_node_3(bank):
+    bank.kill(3), bank.network.reset(3)
+    bank.folder_of(3).rename(bank.folder / "replaced")
+    former, bank.topology = bank.topology, with_node_replaced(bank.topology, 3)
+    bank.start(3)
+    await asyncio.sleep(2)
+    return former
+
+
+@on_virtual_bank(THREE)
+async def test_a_replaced_host_that_had_begun_erases_nothing_when_it_returns(bank):
+    await named(bank)
+    await save(bank)
+    part(bank, [3], [1, 2], 1)
+    with losing("begin", [1, 2]), pytest.raises(UnconfirmedError):
+        await reset(bank)
+    former = await replace_node_3(bank)
+    outcome = await unseal(bank)
+    await bank.healthy()
+    assert await pays(bank)
+    await return_of_the_replaced_host(bank, former)
+    assert outcome == ["begin"], "a withdrawal has erased an incarnation that had begun"
+    assert await has_kept_the_payment(bank) and await balances(bank) == INITIAL
+
+
+@on_virtual_bank(THREE)
+async def test_a_replaced_host_that_had_accepted_revives_no_withdrawn_reset(bank):
+    await named(bank)
+    await accept_only_at(bank, [3])
+    former = await replace_node_3(bank)
+    assert await unseal(bank) == ["withdraw"]
+    await bank.healthy()
+    assert await pays(bank)
+    await return_of_the_replaced_host(bank, former)
+    assert await unseal(bank) == [] and await has_kept_the_payment(bank)
+
+
+@pytest.mark.parametrize("choice", ["withdraw", "begin"])
+@on_virtual_bank(replace(THREE, init=True))
+async def test_a_seal_is_settled_although_it_names_a_cluster_that_the_nodes_have_forgotten(bank, choice):
+    """Node 3 is down, and node 2 accepts the addition, but only node 1 learns that it is chosen."""
+    await asyncio.sleep(0.5)
+    await formation.form(bank.topology, bank.secret)
+    await named(bank)
+    assert await pays(bank)
+    await save(bank)
+    bank.topology = with_new_cluster(bank.topology, ["127.0.0.1"] * 3)
+    bank.kill(3), bank.start(4), bank.start(5), bank.start(6)
+    await asyncio.sleep(1)
+    with mock.patch.object(bank.nodes[2], "_store_list"):
+        with suppress(formation.FormationError):
+            await formation.form(bank.topology, bank.secret)
+        await accept_only_at(bank, [1, 2, 4, 5, 6] if choice == "begin" else [], restore)
+    assert [len(bank.nodes[node].folder.clusters) for node in (1, 2)] == [2, 1]
+    await lose_disk(bank, 1)
+    bank.start(3)
+    await asyncio.sleep(3)
+    assert (await unseal(bank))[0] == choice
+    await asyncio.sleep(3)
+    await formation.form(bank.topology, bank.secret)
+    assert await has_kept_the_payment(bank)
+    await bank.healthy()
+
+
+async def as_in_release_0_12(bank, begun):
+    """Every node was sealed, and ``begun`` have begun without a vote. The nodes are stopped."""
+    seal = await leave_seals(bank, [1, 2, 3])
+    part(bank, begun, [node for node in bank.nodes if node not in begun], 1)
+    for node in begun:
+        bank.nodes[node].hear_of(seal.number, seal.id)
+    for node in (1, 2, 3):
+        await bank.stop(node)
+        for path in bank.folder_of(node).glob("incarnation-*/seals.json"):
+            (held,) = json.loads(path.read_text())["held"]
+            path.write_text(json.dumps([{key: held[key] for key in held if not key.startswith("is_")}]))
+
+
+@pytest.mark.parametrize("begun", [[], [3]], ids=str)
+@on_virtual_bank(THREE)
+async def test_a_seal_of_release_0_12_waits_for_every_node(bank, begun):
+    assert await pays(bank)
+    await as_in_release_0_12(bank, begun)
+    bank.start(1), bank.start(2)
+    await asyncio.sleep(2)
+    (obstacle,) = await unseal(bank)
+    assert "node 3 cannot take part" in obstacle
+    part(bank, [3], [1, 2], 3)
+    bank.start(3)
+    await asyncio.sleep(0.5)
+    assert await unseal(bank) == ["begin" if begun else "withdraw"]
+    await bank.healthy()
+    assert await has_kept_the_payment(bank) != bool(begun)
+
+
+@on_virtual_bank(THREE)
+async def test_a_replaced_host_that_had_begun_in_release_0_12_is_not_followed(bank):
+    await named(bank)
+    assert await pays(bank)
+    await as_in_release_0_12(bank, [3])
+    bank.start(3)
+    await asyncio.sleep(1)
+    former = await replace_node_3(bank)
+    bank.start(1), bank.start(2)
+    await asyncio.sleep(2)
+    assert await unseal(bank) == ["withdraw"]
+    await bank.healthy()
+    await return_of_the_replaced_host(bank, former)
+    assert await has_kept_the_payment(bank)
+
+
+@pytest.mark.parametrize(
+    ("step", "has_taken_effect"), [("restore", False), ("seal", False), ("vote", False), ("begin", True)]
+)
+@on_virtual_bank(SIX)
+async def test_after_ctrl_c_a_restore_says_whether_it_has_taken_effect(bank, step, has_taken_effect):
+    await save(bank)
+    assert await pays(bank)
+    call, said = AdminClient.call, []
+
+    async def call_or_interrupt(admin, node, name, **arguments):
+        if name == step and node > 1 and not task.cancelling():
+            task.cancel()
+            await asyncio.Event().wait()
+        return await call(admin, node, name, **arguments)
+
+    async with bank.admin() as admin:
+        with mock.patch.object(AdminClient, "call", call_or_interrupt):
+            task = asyncio.create_task(restoring.restore(admin, bank.folder / "backup", said.append))
+            await asyncio.wait([task])
+    assert task.cancelled() and restoring.EFFECTS["begin" if has_taken_effect else "withdraw"] in said[-1]
+    await until(lambda: not any(node.folder.seals for node in bank.nodes.values()))
+    assert await has_kept_the_payment(bank) != has_taken_effect
