@@ -185,9 +185,8 @@ async def _begin(fleet: AdminClient, command: sealing.Sealing, contents: Content
     except (sealing.NoQuorumError, ChangedMeanwhileError) as error:
         raise BackupError(str(error)) from error
     except (TimeoutError, ConnectionError, OperatorError, CutError) as error:
-        raise UnconfirmedError(
-            f"{EFFECTS[command.choice if command.seal else 'withdraw']}, but did not end as it should: {error}"
-        ) from error
+        effect = EFFECTS[command.choice if command.seal else "withdraw"]
+        raise UnconfirmedError(f"{effect}: {error}") from error
 
 
 async def _require_quorums(command: sealing.Sealing) -> None:

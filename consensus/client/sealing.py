@@ -270,7 +270,7 @@ class Sealing:
         lose its disk and vote again before the next node is sealed.
         """
         holders = await self.ask()
-        return {node: answer for node, answer in holders.items() if answer.seal(self.id)}
+        return {node: answer for node, answer in holders.items() if seals.confirms(answer, self.id)}
 
     async def _vote(self, seal: Seal, answers: Answers, ballot: int, choice: Choice | None) -> Answers:
         """Have nodes promise ``ballot``, or accept ``choice`` in it. Returns the answers of those that do."""
@@ -282,7 +282,7 @@ class Sealing:
     async def _announce_beginning(
         self, seal: Seal, clusters: Collection[Cluster], answers: Answers, hold_s: float = 0.0
     ) -> str:
-        """Tell the nodes that gave ``answers`` that "begin" is chosen. Returns what keeps a cluster stopped."""
+        """Tell the nodes that gave ``answers`` that "begin" is chosen. Returns who is missing, or ""."""
         members = [node for cluster in clusters for node in cluster.members]
         if not all(node in answers and answers[node].seal(seal.id) for node in members):
             # A leader that has missed the seal may still have a lease.

@@ -522,7 +522,7 @@ class CommandHandler:
         return self._formation(args, wire)
 
     def _begin(self, args: _BeginArgs, wire: Wire) -> None:
-        """Learn that "begin" is chosen for the seal ``args.id``, or that the addition of its cluster counts."""
+        """Learn that "begin" is chosen for the seal ``args.id``, or that its cluster was added."""
         node = self._node
         if seal := node.standing.seal(args.id):
             node.hear_of(seal.number, seal.id)

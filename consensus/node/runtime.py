@@ -200,7 +200,7 @@ class Node:
         return not (self.replica.applied or self._has_first_state)
 
     def is_sure_of_origin(self) -> bool:
-        """Whether this node has its cluster's origin, from which the site tells which payments were undone."""
+        """Whether this node has its cluster's origin, which tells the site what payments were undone."""
         return not (self.replica.acceptor.learner or self.has_placeholder_state())
 
     @property

@@ -183,7 +183,7 @@ def with_vote(own: Standing, seal: Seal, ballot: int, choice: Choice | None) -> 
 
 
 def with_withdrawal(own: Standing, id: str, number: int) -> Standing:
-    """A node's standing once it has learned that the seal ``id``, for incarnation ``number``, is withdrawn."""
+    """A node's standing once it has learned that the seal ``id``, of incarnation ``number``, is withdrawn."""
     if number <= own.incarnation:
         return own
     others = tuple(seal for seal in own.seals if seal.id != id)
@@ -199,6 +199,15 @@ def _having(own: Standing, vote: Vote) -> Standing:
 
 type Acceptors = Collection[Collection[NodeId]]
 """The members of each cluster that a seal must stop."""
+
+
+def confirms(own: Standing, id: str) -> bool:
+    """Whether a node's answer counts towards the quorums that let the command ``id`` propose "begin".
+
+    The node must still hold the seal, and have promised nothing. Otherwise "withdraw" may be chosen already,
+    with the help of a node that has forgotten that.
+    """
+    return own.seal(id) is not None and not own.vote(id).promised
 
 
 def known_choice(seal: Seal, standings: Collection[Standing]) -> Choice | None:

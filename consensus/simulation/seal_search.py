@@ -35,7 +35,7 @@ from consensus.simulation.breadth_first import BreadthFirstSearch, Found, Step
 from consensus.simulation.small_world import ViolationError
 
 SAFEGUARDS: Final = ("ticket", "vote-ticket", "quorum", "confirm", "vote", "promise", "lives", "gossip")
-"""The steps and checks outside ``protocol/seals.py`` that a search can leave out, to show that each is needed."""
+"""The steps and checks outside ``protocol/seals.py`` that a search can leave out, to show their need."""
 _SILENT: Final = Standing(-1, votes=False)
 _NOBODY: Final = -1
 _VOTER, _LEARNER, _EMPTY = Standing(1, votes=True), Standing(1, votes=False), Standing(0, votes=False)
@@ -140,7 +140,7 @@ class State(Struct, frozen=True):
 
 
 class SealSearch(BreadthFirstSearch[State]):
-    """Searches all orders in which commands and nodes can act. Each action yields the states that it leads to."""
+    """Searches all orders in which commands and nodes can act. An action yields the state that it leads to."""
 
     _violation = ViolationError
 
@@ -271,7 +271,7 @@ class SealSearch(BreadthFirstSearch[State]):
                 own = host.own
             case Phase.SEALING if self._may_seal(host, index):
                 own = replace(host.own, seals=(*host.own.seals, seal))
-            case Phase.CONFIRMING if host.own.seal(seal.id):
+            case Phase.CONFIRMING if seals.confirms(host.own, seal.id):
                 own = host.own
             case Phase.PROMISING if self._without == "promise":
                 own = seals.with_vote(host.own, seal, command.ballot, None) and host.own
@@ -289,7 +289,7 @@ class SealSearch(BreadthFirstSearch[State]):
         return (host.ticket == index or self._without == "ticket") and not host.own.seal(str(index))
 
     def _takes_a_late_seal(self, state: State, me: NodeId, index: int) -> Iterator[State]:
-        """The seal arrives after its command has gone on. Other late requests are as good as unanswered ones."""
+        """The seal arrives after its command has gone on. Other late requests equal unanswered ones."""
         host, command = state.nodes[me].host, state.commands[index]
         is_late = command.phase > Phase.SEALING and command.seal.id == str(index)
         if is_late and self._may_seal(host, index) and 0 <= host.own.incarnation < command.seal.number:
@@ -300,16 +300,17 @@ class SealSearch(BreadthFirstSearch[State]):
         own, seal = node.host.own, command.seal
         if own == _SILENT:
             return
-        if command.chosen == "withdraw":
-            if (freed := seals.with_withdrawal(own, seal.id, seal.number)) != own:
-                yield self._stored(state, me, freed)
-        elif command.chosen == "begin":
-            if role := seals.role_in(own, seal.number, seal.id, node.cluster in command.begun_in):
-                if role != "learner":
-                    state = _with_command(state, index, begun_in=command.begun_in | {node.cluster})
-                if role != "learner" and node.forgotten == seal.number:
-                    state = _with_node(state, me, has_begun_again=True)
-                yield self._stored(state, me, _begun(own, seal, role), is_latecomer=role == "latecomer")
+        if (
+            command.chosen == "withdraw"
+            and (freed := seals.with_withdrawal(own, seal.id, seal.number)) != own
+        ):
+            yield self._stored(state, me, freed)
+        role = seals.role_in(own, seal.number, seal.id, node.cluster in command.begun_in)
+        if command.chosen == "begin" and role:
+            if role != "learner":
+                state = _with_command(state, index, begun_in=command.begun_in | {node.cluster})
+                state = _with_node(state, me, has_begun_again=node.forgotten == seal.number)
+            yield self._stored(state, me, _begun(own, seal, role), is_latecomer=role == "latecomer")
 
     def _loses_its_disk(self, state: State, me: NodeId) -> Iterator[State]:
         """A majority of the cluster keeps its disks and votes, unless it had none when the search began."""
@@ -397,9 +398,8 @@ class SealSearch(BreadthFirstSearch[State]):
                 raise ViolationError("init erases a bank that has served")
             if command.chosen and self._proposals(command.seal, hosts) - {command.chosen}:
                 raise ViolationError(f'"{command.chosen}" is chosen, and unseal would propose the opposite')
-            if kind == "unseal" and command.phase == Phase.DONE:
-                if command.choice != state.commands[int(command.seal.id)].chosen:
-                    raise ViolationError("both values are chosen")
+            if command.phase == Phase.DONE and command.choice != state.commands[int(command.seal.id)].chosen:
+                raise ViolationError("both values are chosen")
         for first, second in combinations(state.commands, 2):
             if first.seal.number == second.seal.number and first.begun_in & second.begun_in:
                 raise ViolationError(f"two commands begin incarnation {first.seal.number}")
@@ -410,9 +410,9 @@ class SealSearch(BreadthFirstSearch[State]):
             if any(late.count(number) >= majority(len(members)) for number in late):
                 raise ViolationError("a majority of a cluster lacks the incarnation's initial state")
         is_healthy = all(own.votes for members in self._scope.clusters for own in members)
-        if is_healthy and self._without in ("", "gossip") and not any(host.is_replaced for host in hosts):
-            if not self._is_recoverable(tuple(host.own for host in hosts)):
-                raise ViolationError("the bank stays stopped, although only one node has lost its data")
+        is_checked = is_healthy and self._without in ("", "gossip") and not any(h.is_replaced for h in hosts)
+        if is_checked and not self._is_recoverable(tuple(host.own for host in hosts)):
+            raise ViolationError("the bank stays stopped, although only one node has lost its data")
 
     def _would_propose(self, seal: Seal, answers: Mapping[NodeId, Standing]) -> Choice | None:
         """What an undisturbed ``unseal`` decides, if it reaches the nodes that give ``answers``."""

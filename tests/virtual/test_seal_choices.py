@@ -1,4 +1,4 @@
-"""An interrupted reset or restore is finished or withdrawn, once and for all (docs/protocol/incarnations.md)."""
+"""An interrupted reset or restore is finished or withdrawn for good (docs/protocol/incarnations.md)."""
 
 import asyncio
 import json
@@ -83,8 +83,8 @@ async def test_a_node_that_has_missed_the_seal_helps_to_finish_a_restore_without
     await asyncio.sleep(1)
     assert await unseal(bank) == ["begin"]
     await bank.healthy()
-    await bank.caught_up()
     assert await balances(bank) == SAVED and not await has_kept_the_payment(bank)
+    await bank.caught_up()
     assert len({node.replica.machine.state.digest() for node in bank.nodes.values()}) == 1
 
 

@@ -13,7 +13,7 @@ from consensus.protocol.topology import Cluster
 from consensus.protocol.types import ClusterId, NodeId
 
 PROTOCOL_VERSION = 6
-"""Processes of different versions refuse each other. Release 0.12 has 5, 0.11 has 4, and earlier ones 2 or 3."""
+"""Processes of different versions refuse each other. ``net/releases.py`` names the earlier ones."""
 FEATURE_LEVEL = 11
 """Which stored data this release can read. A higher level needs a higher ``PROTOCOL_VERSION`` too.
 
