@@ -140,7 +140,7 @@ class State(Struct, frozen=True):
 
 
 class SealSearch(BreadthFirstSearch[State]):
-    """Searches all orders in which commands and nodes can act. An action yields the state that it leads to."""
+    """Searches all orders in which commands and nodes can act. An action yields the next state."""
 
     _violation = ViolationError
 

@@ -74,7 +74,7 @@ def a_welcome_tells_no_lives(patch):
 
 
 def a_command_begins_without_a_vote(patch):
-    """Defect 74."""
+    """Defect 72."""
 
     async def in_later_ballots(sealing, seal, answers, ballot, choice):
         return await vote(sealing, seal, answers, ballot, choice) if ballot else answers

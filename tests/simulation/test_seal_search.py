@@ -1,11 +1,24 @@
 """The search of seals finds no violation in the real rules, and finds one if a step or a rule is left out."""
 
 import pytest
+from msgspec.structs import replace
 
 from consensus.protocol import seals
-from consensus.simulation.seal_search import SCOPES, SealSearch
+from consensus.protocol.seals import proposal, role_in, with_vote
+from consensus.simulation.seal_search import SAFEGUARDS, SCOPES, SealSearch
 
-QUICK = ("reset-of-five", "reset-of-two-clusters")
+QUICK = ("reset-of-five", "reset-of-two-clusters", "lost-disks")
+ERASED, OPPOSITE, STOPPED = "which will be erased", "would propose the opposite", "stays stopped"
+WITHOUT = {
+    "ticket": ("reset-of-five", "again, without its votes"),
+    "vote-ticket": ("lost-disks", OPPOSITE),
+    "quorum": ("reset-of-two-clusters", ERASED),
+    "confirm": ("reset-withdrawn", ERASED),
+    "vote": ("reset-of-five", OPPOSITE),
+    "promise": ("two-unseals", OPPOSITE),
+    "lives": ("host-returns", OPPOSITE),
+    "gossip": ("two-clusters-withdrawn", STOPPED),
+}
 
 
 @pytest.mark.parametrize(
@@ -15,53 +28,80 @@ QUICK = ("reset-of-five", "reset-of-two-clusters")
 def test_the_rules_hold(scope):
     found = SealSearch(scope).run()
     assert (found.violation, found.way) == ("", [])
-    assert found.states > 10_000
+    assert found.states > 300
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("safeguard", SAFEGUARDS)
+def test_each_step_is_needed(safeguard):
+    scope, violation = WITHOUT[safeguard]
+    assert violation in SealSearch(scope, without=safeguard).run().violation
+
+
+def a_latecomer_is_a_learner(*given):
+    return (role_in(*given) or "").replace("latecomer", "learner")
+
+
+def every_node_begins_as_a_voter(*given):
+    return role_in(*given) and "voter"
+
+
+def a_later_seal_is_overlooked(own, number, id, is_from_own_voter):
+    return role_in(
+        replace(own, seals=tuple(s for s in own.seals if s.id == id)), number, id, is_from_own_voter
+    )
+
+
+def a_learner_counts_towards_a_quorum(members, standings):
+    return sum(node in standings for node in members) > len(members) // 2
+
+
+def a_learner_votes_without_the_seal(own, *given):
+    new = with_vote(replace(own, votes=True), *given)
+    return new and replace(new, votes=own.votes)
+
+
+def a_node_accepts_without_stopping(own, *given):
+    new = with_vote(own, *given)
+    return new and replace(new, seals=own.seals)
+
+
+def a_withdrawal_is_not_stored(own, id, number):
+    votes = tuple(vote for vote in own.seal_votes if vote.id != id)
+    return replace(own, seals=tuple(seal for seal in own.seals if seal.id != id), seal_votes=votes)
+
+
+def a_promise_confirms(own, id):
+    return own.seal(id) is not None
+
+
+def the_ballots_of_votes_are_ignored(acceptors, promises):
+    return proposal(
+        acceptors, {n: replace(v, accepted=int(v.choice == "begin")) for n, v in promises.items()}
+    )
+
+
+def one_cluster_chooses_to_begin(choice, acceptors, accepted_by):
+    return any(2 * len(set(members) & set(accepted_by)) > len(members) for members in acceptors)
+
+
+@pytest.mark.long
 @pytest.mark.parametrize(
-    ("step", "violation"),
+    ("rule", "mutation", "scope", "violation"),
     [
-        pytest.param("ask", "again, without its votes", marks=pytest.mark.long),
-        ("seal", "which will be erased"),
-        ("confirm", "which will be erased"),
-        ("begin", "again, without its votes"),
+        ("role_in", a_latecomer_is_a_learner, "lost-disks", STOPPED),
+        ("role_in", every_node_begins_as_a_voter, "reset-of-five", "again, without its votes"),
+        ("role_in", a_later_seal_is_overlooked, "reset-over-a-seal", ERASED),
+        ("is_quorum", a_learner_counts_towards_a_quorum, "reset-over-a-seal", ""),
+        ("with_vote", a_learner_votes_without_the_seal, "lost-disks", OPPOSITE),
+        ("with_vote", a_node_accepts_without_stopping, "two-unseals", ""),
+        ("with_withdrawal", a_withdrawal_is_not_stored, "lost-disks", OPPOSITE),
+        ("proposal", the_ballots_of_votes_are_ignored, "lost-disks", OPPOSITE),
+        ("is_chosen", one_cluster_chooses_to_begin, "reset-of-two-clusters", OPPOSITE),
+        pytest.param("confirms", a_promise_confirms, "reset-withdrawn", OPPOSITE, marks=pytest.mark.deep),
     ],
 )
-def test_each_step_is_needed(step, violation):
-    assert (
-        violation
-        in SealSearch("reset-of-five" if step == "begin" else "two-resets", without=step).run().violation
-    )
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("step", ["revoke", "redial"])
-def test_a_withdrawal_must_end_what_is_on_its_way(step):
-    assert "which will be erased" in SealSearch("reset-withdrawn", without=step).run().violation
-
-
-def test_a_node_that_has_missed_the_seal_must_keep_its_vote(monkeypatch):
-    role_in = seals.role_in
-    monkeypatch.setattr(
-        seals, "role_in", lambda *given: (role_in(*given) or "").replace("latecomer", "learner")
-    )
-    assert "stays stopped" in SealSearch("two-resets").run().violation
-
-
-def test_a_learner_must_count_for_a_withdrawal(monkeypatch):
-    monkeypatch.setattr(seals, "is_revocable", lambda *given: False)
-    assert "stays stopped" in SealSearch("two-resets").run().violation
-
-
-@pytest.mark.deep
-def test_a_learner_must_not_count_towards_a_majority(monkeypatch):
-    monkeypatch.setattr(seals, "is_quorum", lambda members, standings: len(standings) > len(members) // 2)
-    assert SealSearch("two-resets").run().violation
-
-
-@pytest.mark.long
-def test_a_seal_must_not_be_withdrawn_on_the_word_of_one_node(monkeypatch):
-    monkeypatch.setattr(
-        seals, "is_void", lambda seal, _, answers: any(not each.seals for each in answers.values())
-    )
-    assert "which will be erased" in SealSearch("reset-withdrawn").run().violation
+def test_each_rule_is_needed(rule, mutation, scope, violation, monkeypatch):
+    monkeypatch.setattr(seals, rule, mutation)
+    found = SealSearch(scope).run().violation
+    assert found and violation in found

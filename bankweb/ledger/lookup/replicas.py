@@ -183,8 +183,8 @@ def _explain_unavailability(cluster: Cluster) -> str:
     voter_count = sum(node.role != "learner" for node in cluster_status.nodes)
     if voter_count < needed_count and not hosts.sealed_nodes().keys().isdisjoint(cluster.members):
         return (
-            f"Cluster {cluster.id} has no majority, because a reset or a restore has sealed nodes. They keep "
-            "their data. If that command has ended, the site frees them once every node is up."
+            f"Cluster {cluster.id} has no majority, because a reset or a restore has sealed nodes. If that "
+            "command has ended, the site frees them once every node is up."
         )
     if voter_count < needed_count:
         return (
