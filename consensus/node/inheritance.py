@@ -7,6 +7,7 @@ never asked again. See docs/protocol/history.md.
 
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
@@ -41,6 +42,8 @@ class Copy(StoredHistory):
     def __init__(self, files: HistoryFiles, last_slot: Slot) -> None:
         super().__init__(files)
         self._last_slot = last_slot
+        self.was_filled = False
+        """Whether it has ever been filled, even if its files were lost since. The donors may then be off."""
 
     @property
     def applied(self) -> Slot:
@@ -67,12 +70,11 @@ class Copy(StoredHistory):
 
 class _Copying(Filling):
     def __init__(self, copy: Copy, cluster: ClusterId, replica: Replica, connect: Connect) -> None:
-        self._copy, self._authors = copy, tuple[NodeId, ...]()
+        self._copy, self._cluster, self._replica = copy, cluster, replica
         self._hopeless_since_s: float | None = None
 
         def connect_to_all() -> Replicas | None:
             ctx = replica.ctx
-            self._authors = ctx.topology.listed_by_id[cluster].members
             donors = [] if copy.is_filled else donors_of(ctx.topology, cluster)
             return connect(cluster, [*ctx.others, *(node for node in donors if node not in ctx.members)])
 
@@ -95,14 +97,20 @@ class _Copying(Filling):
         since_s, self._hopeless_since_s = self._hopeless_since_s, None  # only an unbroken wait counts
         if any(common(gaps, each.spans) for each in heard.values()):
             return False
-        if not gaps or any(is_filled(each.excuses, last_slot) for each in heard.values()):
+        ctx, filled = self._replica.ctx, {n for n in heard if is_filled(heard[n].excuses, last_slot)}
+        if not gaps or filled.intersection(ctx.others):
             return True
-        # What an unfilled copy lacks may still exist. Only the nodes that wrote the history can tell.
-        count = sum(node in heard and heard[node].applied >= last_slot for node in self._authors)
-        if count < majority(len(self._authors)):
+        # What an unfilled copy lacks may still exist. Only the authors and filled copies can tell.
+        authors = ctx.topology.listed_by_id[self._cluster].members
+        sure = filled | {node for node in authors if node in heard and heard[node].applied >= last_slot}
+        donors = {ctx.topology.cluster_by_node[node].members for node in sure}
+        is_aside = any(common(gaps, each.aside) for each in heard.values())
+        if any(sure.issuperset(members) for members in donors) and not is_aside:
+            return True
+        has_majority = any(len(sure.intersection(members)) >= majority(len(members)) for members in donors)
+        is_lost_by_all = self._copy.was_filled and heard.keys() >= set(ctx.others)
+        if not (has_majority or is_lost_by_all):
             return False
-        if count == len(self._authors) and not any(common(gaps, each.aside) for each in heard.values()):
-            return True
         self._hopeless_since_s = since_s or time.monotonic()
         return time.monotonic() - self._hopeless_since_s > PATIENCE_S
 
@@ -147,6 +155,17 @@ class Inheritance:
                     self._copyings.append(_Copying(copy, cluster, self._replica, self._connect))
                     if lacks_history and not copy.is_filled:
                         files.write([], {"restore": last_slot})
+            self._note_if_filled(cluster)
+
+    def _note_if_filled(self, cluster: ClusterId) -> None:
+        """Store that the copy has been filled, outside its own files, so that this outlasts their loss."""
+        copy = self._copies[cluster]
+        if copy.applied and not copy.was_filled:
+            note = self._folder / f"copied-{cluster}"
+            if copy.is_filled and not note.exists():
+                with suppress(OSError):  # the next review tries again
+                    self._files.replace_file(note, b"")
+            copy.was_filled = note.exists()
 
     def _last_slots(self) -> dict[ClusterId, Slot]:
         """The last log slot of each retired cluster whose heir this cluster is.

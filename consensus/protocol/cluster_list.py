@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from consensus.protocol.messages.control import Place
 from consensus.protocol.topology import Cluster, Node, Topology
-from consensus.protocol.types import NodeId
+from consensus.protocol.types import ClusterId, NodeId
 
 type ClusterList = tuple[Cluster, ...]
 
@@ -23,13 +23,29 @@ def is_unused(cluster: Cluster, listed: Iterable[Cluster]) -> bool:
 
 
 def merged(ours: Iterable[Cluster], theirs: Iterable[Cluster] = ()) -> ClusterList:
-    """The union of two lists of one incarnation, sorted by id. A retirement in either list is kept."""
+    """The union of two lists, sorted by id. A retirement in either list is kept, unless it closes a circle.
+
+    Only a retired node mixes the lists of several incarnations. A circle of heirs then shows that a reset has
+    undone the earliest retirement in it.
+    """
     by_id = {cluster.id: cluster for cluster in ours}
     for cluster in theirs:
         known = by_id.get(cluster.id)
         if known is None or (cluster.retired_into and not known.retired_into):
             by_id[cluster.id] = cluster
+    heirs = {cluster.id: cluster.retired_into for cluster in by_id.values() if cluster.retired_into}
+    for cluster in sorted(by_id.values(), key=lambda each: each.retired_in):
+        if _is_own_heir(cluster.id, heirs):
+            del heirs[cluster.id]
+            by_id[cluster.id] = replace(cluster, retired_into=0, retired_in=0)
     return tuple(by_id[id].shared for id in sorted(by_id))
+
+
+def _is_own_heir(cluster: ClusterId, heirs: dict[ClusterId, ClusterId]) -> bool:
+    chain = [cluster]
+    while (heir := heirs.get(chain[-1])) and heir not in chain:
+        chain.append(heir)
+    return heir == cluster
 
 
 def _beginning(clusters: ClusterList) -> set[object]:

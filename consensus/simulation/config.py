@@ -101,8 +101,10 @@ class Config(msgspec.Struct, frozen=True):
     """Whether nodes defer idle heartbeats until they have other work (ADR 78)."""
     large_move_every: int = 0
     """The interval, in migrations, at which all accounts move between all clusters at once; 0 for never."""
-    has_convoys: bool = False
+    has_convoys: bool = True
     """Whether leaders use the real bank's wound-wait and convoys, instead of the sandbox's wait-die."""
+    had_convoys: bool = False
+    """The value of ``has_convoys`` for this seed up to release 0.12. Failed runs stored then need it."""
     move_accounts_max: int = 4
     """The most accounts in an ordinary migration."""
     weather: Weather | None = None

@@ -60,8 +60,8 @@ def _draw_paying_run(seed: int, schedule: list[Fault] | None) -> Config:
         )
         if seed >= FIRST_BULK_SEED and seed % 8 == 6:
             config = _with_large_moves(config)
-        if seed >= FIRST_BULK_SEED and seed % 10:  # the others run the sandbox's wait-die
-            config = _with_convoys(config)
+        if seed >= FIRST_BULK_SEED and seed % 10:
+            config = _with_hubs(config)
     else:
         config = draw_config(seed, schedule)
     if seed < FIRST_BULK_SEED or seed % 3 == 1:
@@ -112,10 +112,10 @@ def cross_config(seed: int, schedule: list[Fault] | None = None) -> Config:
     )
 
 
-def _with_convoys(config: Config) -> Config:
-    """Enable convoys. In most runs, also make many transfers with enough money meet at a few accounts."""
+def _with_hubs(config: Config) -> Config:
+    """In most runs, make many transfers with enough money meet at a few accounts, so that convoys form."""
     replace, habits = msgspec.structs.replace, config.habits
-    config = replace(config, has_convoys=True)
+    config = replace(config, had_convoys=True)
     if SeededRandom(config.seed, "hubs").chance(0.3):
         return config
     habits = replace(

@@ -75,7 +75,7 @@ def stormy_config(seed: int, schedule: list[Fault] | None = None, theme: str = "
         audit_every_us=rng.pick((0, 0, 0, 150 * MS)),
         move_every_us=rng.pick((60, 200)) * MS if has_moves else 0,
         turn_us=50,  # a sleeper has no timers, so it proposes only at the end of a turn
-        has_convoys=rng.pick((False, True)),
+        had_convoys=rng.pick((False, True)),
         move_accounts_max=rng.pick((4, accounts // 2, accounts)),
         weather=weather,
     )

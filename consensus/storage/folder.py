@@ -15,6 +15,7 @@ Layout::
       incarnation-<n>/clusters.json         the list of clusters (protocol/cluster_list.py)
       incarnation-<n>/id                    the id of the command that began it, if one did
       incarnation-<n>/seals.json            the seals that stop it, and votes on seals (protocol/seals.py)
+      incarnation-<n>/copied-<cluster>      says that a retired cluster's history has been copied
       restored-<id>/checkpoint.sqlite3      a state from a backup, with which that command will begin
       restored-<id>/history*                the history of that backup; see history.py
 """

@@ -6,6 +6,7 @@ This works for counterexamples of the exhaustive search and for failed random ru
 from typing import Any
 from unittest.mock import Mock
 
+import msgspec
 import pytest
 
 from consensus.sandbox.boards.commit_search import NAME as COMMIT_SCOPE
@@ -48,6 +49,12 @@ def test_no_order_of_events_breaks_a_payment_between_two_clusters() -> None:
 def open_run(run: FailedRun, *moves: str) -> View:
     """Replay ``run`` up to the event before its violation, then make ``moves``."""
     return play_run(run, lambda: list(moves))
+
+
+def test_a_run_that_release_0_12_has_stored_keeps_its_scheduler() -> None:
+    stored = [FailedRun(seed, steps=1, event=1, invariant="", schedule=[]) for seed in (1, 33)]
+    assert [run.config().has_convoys for run in stored] == [False, True]
+    assert msgspec.structs.replace(stored[0], has_convoys=True).config().has_convoys
 
 
 def find_failing_run(first_seed: int, steps: int, **options: Any) -> FailedRun:

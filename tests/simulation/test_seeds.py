@@ -3,6 +3,7 @@
 from collections import Counter
 
 import pytest
+from msgspec.structs import replace
 
 from consensus.protocol.types import ZERO_PREFIX
 from consensus.simulation.multi_cluster import FIRST_ZERO_SEED
@@ -43,6 +44,13 @@ def test_invariants_hold_while_accounts_move(first_seed: int) -> None:
         assert run.coverage["committed"] >= COMMITS
         runs_with_event.update(name for name in COMMON_EVENTS if run.coverage[name])
     assert all(runs_with_event[name] >= 2 for name in COMMON_EVENTS), runs_with_event
+
+
+@pytest.mark.parametrize(
+    "seed", [1, *(pytest.param(seed, marks=pytest.mark.deep) for seed in (2, 40, 1_001))]
+)
+def test_invariants_hold_under_the_sandboxs_wait_die(seed: int) -> None:
+    assert play(replace(config_of(seed), has_convoys=False), STEPS, commits=COMMITS)[1] is None
 
 
 @pytest.mark.deep

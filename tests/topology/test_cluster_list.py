@@ -21,6 +21,14 @@ def test_lists_merge_in_any_order():
     assert merged(*lists) == merged(*lists[::-1]) == GROWN.with_retired(1, 2, 4).listed
 
 
+def test_a_retirement_that_a_reset_has_undone_makes_no_circle_of_heirs():
+    undone, later = (
+        GROWN.with_retired(1, 2, 4).listed,
+        GROWN.with_retired(2, 3, 5).with_retired(3, 1, 5).listed,
+    )
+    assert merged(undone, later) == merged(later, undone) == later
+
+
 def test_a_retired_cluster_keeps_its_range_and_its_ids():
     assert (list(SHRUNK.cluster_by_id), min(SHRUNK.nodes), SHRUNK.accounts) == ([3], 7, 60)
     assert (SHRUNK.initial_owner(1).id, SHRUNK.cluster_by_node[4].id, SHRUNK.registrar.id) == (1, 2, 3)

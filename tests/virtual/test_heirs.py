@@ -2,6 +2,7 @@
 
 import asyncio
 import secrets
+import shutil
 import zipfile
 from dataclasses import replace
 from functools import partial
@@ -214,6 +215,61 @@ async def test_a_copy_on_a_full_disk_waits_and_says_why(bank):
     del files.free_bytes
     await asyncio.sleep(3)
     assert not await what_is_missing(bank, 2) and not bank.nodes[5].status()["history"]["missing_slots"]
+    assert await books(bank) == before
+
+
+def lose_files(bank, nodes, pattern):
+    for path in (path for node in nodes for path in bank.folder_of(node).glob(f"incarnation-*/{pattern}")):
+        shutil.rmtree(path) if path.is_dir() else path.unlink()
+
+
+@on_virtual_bank(TRIOS)
+async def test_a_copy_that_every_node_of_the_heir_has_lost_becomes_a_gap(bank, monkeypatch):
+    monkeypatch.setattr(inheritance, "PATIENCE_S", 2)
+    await pay(bank)
+    await switch_off(bank, 1, 2)
+    for node in (4, 5, 6):
+        await bank.stop(node)
+    lose_files(bank, (4, 5, 6), "history*")
+    bank.start(4), bank.start(5)
+    await asyncio.sleep(20)
+    assert bank.nodes[4].status()["history"]["filling"], "node 6 may still have it"
+    bank.start(6)
+    await asyncio.sleep(20)
+    assert not await what_is_missing(bank, 2)
+    await save(bank)
+    assert (1, "lost") in [(gap.cluster, gap.cause) for gap in (await export(bank))[1]]
+
+
+@on_virtual_bank(TRIOS)
+async def test_a_copy_that_was_never_filled_waits_for_its_donors_however_long(bank, monkeypatch):
+    monkeypatch.setattr(inheritance, "PATIENCE_S", 2)
+    await pay(bank)
+    with mock.patch.object(inheritance._Copying, "_fill_from"):
+        await retire(bank, 1, 2)
+        kill(bank, 1, 2, 3)
+    await asyncio.sleep(20)
+    bank.start(1), bank.start(2), bank.start(3)
+    await asyncio.sleep(10)
+    kill(bank, 1, 2, 3)
+    await books(bank)
+
+
+@on_virtual_bank(replace(TRIOS, clusters=3, accounts=30))
+async def test_a_former_heirs_node_with_a_gap_does_not_speak_for_its_silent_peers(bank):
+    await pay(bank, EVERYWHERE)
+    await switch_off(bank, 1, 2)
+    before = await books(bank)
+    with mock.patch.object(inheritance._Copying, "_fill_from"):
+        await retire(bank, 2, 3)
+        kill(bank, 5, 6)
+        copy = bank.nodes[4].inheritance.copy_of(1)
+        copy.holdings = lambda whole=copy.holdings: msgspec.structs.replace(whole(), spans=[])
+    await asyncio.sleep(10)
+    bank.start(5), bank.start(6)
+    await asyncio.sleep(10)
+    assert not await what_is_missing(bank, 3)
+    kill(bank, 4, 5, 6)
     assert await books(bank) == before
 
 

@@ -54,12 +54,18 @@ class FailedRun(msgspec.Struct, frozen=True):
     schedule: list[Fault]
     scenario: str = ""
     rule: str = ""
+    has_convoys: bool | None = None
+    """None in a run that release 0.12 or an earlier one has stored."""
+
+    def config(self) -> Config:
+        config = config_of(self.seed, self.schedule, self.scenario)
+        return msgspec.structs.replace(config, has_convoys=self.has_convoys or config.had_convoys)
 
 
 def failed_run(failure: Failure, rule: str = "") -> FailedRun:
     schedule = msgspec.convert(failure.schedule, list[Fault])
     return FailedRun(
-        failure.seed, failure.steps, failure.event, failure.invariant, schedule, failure.scenario, rule
+        failure.seed, failure.steps, failure.event, failure.invariant, schedule, failure.scenario, rule, True
     )
 
 
@@ -236,8 +242,7 @@ def play_run(run: FailedRun, get_moves: Callable[[], list[str]], tracer: Tracer 
     create_world = partial(SteppedWorld, event=run.event, choose_move=choose_move)
     with switched_off(run.rule):
         try:
-            config = config_of(run.seed, run.schedule, run.scenario)
-            final_world, violation = play(config, run.steps, tracer, COMMITS, begin=create_world)
+            final_world, violation = play(run.config(), run.steps, tracer, COMMITS, begin=create_world)
             if violation is not None:
                 end, reason = "broken", f"{violation.invariant}: {violation.detail}"
                 if tracer is not None:

@@ -15,8 +15,6 @@ from consensus.sandbox.boards.failed_run import FailedRun, play_run
 from consensus.sandbox.boards.play import play, play_with_rule_on
 from consensus.sandbox.boards.view import View
 from consensus.sandbox.fork_server import IDLE_S, Connection, serve
-from consensus.simulation.config import Config
-from consensus.simulation.run import config_of
 from consensus.simulation.tracing import Tracer
 
 LONGEST_S: Final = 10.0
@@ -68,8 +66,7 @@ def _play(request: Request) -> View:
 
 def _play_with_trace(run: FailedRun, moves: list[str]) -> View:
     trace_lines: list[bytes] = []
-    config: Config = config_of(run.seed, run.schedule, run.scenario)
-    view = play_run(run, lambda: moves, Tracer(config.topology, run.seed, trace_lines.append))
+    view = play_run(run, lambda: moves, Tracer(run.config().topology, run.seed, trace_lines.append))
     view.trace = [msgspec.Raw(line) for line in trace_lines]
     return view
 

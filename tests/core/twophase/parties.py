@@ -9,6 +9,7 @@ from consensus.core.bank.machine import Machine, Result
 from consensus.core.bank.twophase import Decided, PartDecided, PartPrepared
 from consensus.core.context import Context, Groups
 from consensus.core.proposal_queue import ProposalQueue
+from consensus.core.scheduler.scheduler import Scheduler
 from consensus.core.step_io import Outputs, Send
 from consensus.core.twophase.coordinator import Coordinator
 from consensus.core.twophase.participant import Participant
@@ -18,7 +19,6 @@ from consensus.protocol.messages.txn import TxPrepare, TxRow
 from consensus.protocol.shard_map import ShardMap
 from consensus.protocol.types import ClusterId, NodeId
 from consensus.simulation.config import topology_of
-from consensus.simulation.wait_die import WaitDie
 from tests.core.bank.batches import BALLOT, apply, cross_prepare_entry, make_machine
 
 TOPOLOGY = topology_of(nodes=3, accounts=10, balance=100, clusters=3)
@@ -100,12 +100,12 @@ class CoordinatorHarness(Party):
 
 
 class ParticipantHarness(Party):
-    """The participant: node 4, the leader of cluster 2. It waits by the sandbox's rules."""
+    """The participant: node 4, the leader of cluster 2."""
 
-    def __init__(self, machine: Machine | None = None) -> None:
+    def __init__(self, machine: Machine | None = None, policy: type[Scheduler] = Scheduler) -> None:
         super().__init__(node=4, cluster=2, machine=machine)
         self.queue = ProposalQueue(TOPOLOGY.limits)
-        self.scheduler = WaitDie(self.ctx, self.groups, lambda: self.machine.state, coordinator=Mock())
+        self.scheduler = policy(self.ctx, self.groups, lambda: self.machine.state, coordinator=Mock())
         self.participant = Participant(
             self.ctx, self.groups, lambda: self.machine.state, self.scheduler, self.queue
         )
