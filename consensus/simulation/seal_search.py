@@ -16,7 +16,7 @@ Invariants of every state:
 * the bank recovers without a further reset, once every node is up and ``unseal`` has run.
 
 The order of a command's steps, lives, and the way a learner regains its vote are modelled, not the real code.
-Uploads and leases are left out. ``list_search.py`` covers the list of clusters that a seal carries.
+Uploads, leases and the seals of release 0.12 are left out. ``list_search.py`` covers the list of clusters.
 """
 
 from collections.abc import Callable, Collection, Hashable, Iterator, Mapping

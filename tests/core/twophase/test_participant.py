@@ -25,6 +25,7 @@ from consensus.protocol.messages.txn import (
     TxVote,
 )
 from consensus.protocol.types import TxId
+from consensus.simulation.wait_die import WaitDie
 from tests.core.bank.batches import ALICE, apply, balances, copy_of, cross_prepare_entry, pay
 from tests.core.twophase.parties import ParticipantHarness
 from tests.mutations import two_phase
@@ -63,9 +64,9 @@ def votes_after_pending(leader: ParticipantHarness) -> list[tuple[int, int]]:
     return take_votes(leader)
 
 
-def prepared_leader(*legs: int, number: int = 0, age: int = 100) -> ParticipantHarness:
+def prepared_leader(*legs: int, number: int = 0, age: int = 100, **options) -> ParticipantHarness:
     """A leader that has prepared one transaction and voted on it."""
-    leader = ParticipantHarness()
+    leader = ParticipantHarness(**options)
     leader.receive_prepare(prepare_message(prepare_row(number, *legs, age=age)))
     leader.apply_next_batch()
     leader.take_sends()
@@ -164,7 +165,7 @@ def test_attempt_with_different_legs_than_the_prepared_one_gets_a_moved_vote() -
 
 
 def test_older_transaction_waits_for_a_younger_lock_holder() -> None:
-    leader = prepared_leader(11, 20, age=100)
+    leader = prepared_leader(11, 20, age=100, policy=WaitDie)
     leader.receive_prepare(prepare_message(prepare_row(1, 11, 5, age=99)))
     assert leader.take_sends() == [] and not leader.queue.pending
     leader.participant.on_decision(decision(0, commit=False))
@@ -177,14 +178,14 @@ def test_older_transaction_waits_for_a_younger_lock_holder() -> None:
 
 @pytest.mark.parametrize(("age", "number"), [(101, 1), (100, 1)])
 def test_younger_transaction_is_refused_if_the_holder_is_undecided(age: int, number: int) -> None:
-    leader = prepared_leader(11, 20, age=100)
+    leader = prepared_leader(11, 20, age=100, policy=WaitDie)
     leader.receive_prepare(prepare_message(prepare_row(number, 11, 5, age=age)))
     assert votes_after_pending(leader) == [(number, Status.LOCK_CONFLICT)] and not leader.scheduler.waiters
 
 
 @pytest.mark.parametrize("is_decision_here", [True, False])
 def test_younger_transaction_waits_for_a_decided_holder(is_decision_here: bool) -> None:
-    leader = prepared_leader(11, 20, age=100)
+    leader = prepared_leader(11, 20, age=100, policy=WaitDie)
     if is_decision_here:
         leader.participant.on_decision(decision(0, commit=True))
     leader.receive_prepare(prepare_message(prepare_row(1, 11, 5, age=101), coordinator=3))
@@ -202,14 +203,14 @@ def test_younger_transaction_waits_for_a_decided_holder(is_decision_here: bool) 
 
 
 def test_younger_transaction_is_refused_at_once_if_this_cluster_coordinates_the_holder() -> None:
-    leader = ParticipantHarness()
+    leader = ParticipantHarness(policy=WaitDie)
     apply(leader.machine, cross_prepare_entry(0, pay(11, 1, 5)))
     leader.receive_prepare(prepare_message(prepare_row(1, 11, 5, age=10**9)))
     assert take_votes(leader) == [(1, Status.LOCK_CONFLICT)]
 
 
 def test_waiter_gives_way_to_an_undecided_older_one_that_gets_the_lock_first() -> None:
-    leader = prepared_leader(11, 20, age=100)
+    leader = prepared_leader(11, 20, age=100, policy=WaitDie)
     leader.receive_prepare(prepare_message(prepare_row(1, 11, 5, age=90), prepare_row(2, 11, 5, age=80)))
     leader.participant.on_decision(decision(0, commit=True))
     leader.apply_next_batch()
@@ -220,7 +221,7 @@ def test_waiter_gives_way_to_an_undecided_older_one_that_gets_the_lock_first() -
 
 
 def test_a_lock_is_unanswered_a_second_after_its_coordinator_last_spoke_of_it() -> None:
-    leader = prepared_leader(11, 20)
+    leader = prepared_leader(11, 20, policy=WaitDie)
     leader.wait(900)
     leader.participant.on_pending(TxPending(1, [TxRow(ALICE, 0, 5)]))
     leader.ctx.stalled_us += 300_000
@@ -233,14 +234,14 @@ def test_a_lock_is_unanswered_a_second_after_its_coordinator_last_spoke_of_it() 
 
 
 def test_decision_of_an_earlier_attempt_does_not_count_for_the_holder() -> None:
-    leader = prepared_leader(11, 20, age=100)
+    leader = prepared_leader(11, 20, age=100, policy=WaitDie)
     leader.participant.on_decision(decision(0, commit=False, attempt_slot=4))
     leader.receive_prepare(prepare_message(prepare_row(1, 11, 5, age=101)))
     assert votes_after_pending(leader) == [(1, Status.LOCK_CONFLICT)]
 
 
 def test_transaction_id_breaks_ties_in_age() -> None:
-    leader = prepared_leader(11, 20, number=7, age=100)
+    leader = prepared_leader(11, 20, number=7, age=100, policy=WaitDie)
     leader.receive_prepare(prepare_message(prepare_row(6, 11, 5, age=100)))
     assert leader.take_sends() == [] and TxId(ALICE, 6) in leader.scheduler.waiters
     leader.receive_prepare(prepare_message(prepare_row(8, 11, 5, age=100)))
@@ -248,7 +249,7 @@ def test_transaction_id_breaks_ties_in_age() -> None:
 
 
 def test_queued_prepares_and_waiters_count_as_lock_holders() -> None:
-    leader = ParticipantHarness()
+    leader = ParticipantHarness(policy=WaitDie)
     leader.receive_prepare(prepare_message(prepare_row(0, 11, 20, age=100)))
     leader.receive_prepare(prepare_message(prepare_row(1, 11, 5, age=150)))
     assert votes_after_pending(leader) == [(1, Status.LOCK_CONFLICT)], "a queued prepare has claimed 11"
@@ -262,7 +263,7 @@ def test_queued_prepares_and_waiters_count_as_lock_holders() -> None:
 
 
 def test_lock_timeout_gets_a_no_vote() -> None:
-    leader = prepared_leader(11, 20, age=100)
+    leader = prepared_leader(11, 20, age=100, policy=WaitDie)
     leader.receive_prepare(prepare_message(prepare_row(1, 11, 5, age=99)))
     leader.receive_prepare(prepare_message(prepare_row(1, 11, 5, age=99)))
     assert len(leader.scheduler.waiters) == 1
@@ -274,7 +275,7 @@ def test_lock_timeout_gets_a_no_vote() -> None:
 
 def test_prepare_that_hits_a_lock_when_applied_goes_through_wait_die_again() -> None:
     """The previous leader's entry takes the locks after this leader has queued its own prepares."""
-    leader = ParticipantHarness()
+    leader = ParticipantHarness(policy=WaitDie)
     leader.receive_prepare(prepare_message(prepare_row(1, 11, 5, age=50), prepare_row(2, 12, 5, age=500)))
     apply(leader.machine, PartPrepare(1, 0, [prepare_row(0, 11, 20, 12, 20, age=100)]))
     leader.apply_next_batch()
