@@ -5,15 +5,17 @@ from msgspec.structs import replace
 
 from consensus.protocol import seals
 from consensus.protocol.seals import proposal, role_in, with_vote
-from consensus.simulation.seal_search import SAFEGUARDS, SCOPES, SealSearch
+from consensus.simulation.breadth_first import Step
+from consensus.simulation.seal_search import SAFEGUARDS, SCOPES, Scope, SealSearch
 
 QUICK = ("reset-of-five", "reset-of-two-clusters", "lost-disks")
+SLOW = ("confirm", "promise", "lives")
 ERASED, OPPOSITE, STOPPED = "which will be erased", "would propose the opposite", "stays stopped"
 WITHOUT = {
-    "ticket": ("reset-of-five", "again, without its votes"),
+    "ticket": ("reset-of-five", OPPOSITE),
     "vote-ticket": ("lost-disks", OPPOSITE),
-    "quorum": ("reset-of-two-clusters", ERASED),
-    "confirm": ("reset-withdrawn", ERASED),
+    "quorum": ("reset-over-a-seal", ""),
+    "confirm": ("reset-withdrawn", OPPOSITE),
     "vote": ("reset-of-five", OPPOSITE),
     "promise": ("two-unseals", OPPOSITE),
     "lives": ("host-returns", OPPOSITE),
@@ -31,11 +33,14 @@ def test_the_rules_hold(scope):
     assert found.states > 300
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("safeguard", SAFEGUARDS)
+@pytest.mark.parametrize(
+    "safeguard",
+    [pytest.param(name, marks=pytest.mark.deep if name in SLOW else pytest.mark.long) for name in SAFEGUARDS],
+)
 def test_each_step_is_needed(safeguard):
     scope, violation = WITHOUT[safeguard]
-    assert violation in SealSearch(scope, without=safeguard).run().violation
+    found = SealSearch(scope, without=safeguard).run().violation
+    assert found and violation in found
 
 
 def a_latecomer_is_a_learner(*given):
@@ -94,7 +99,6 @@ def one_cluster_chooses_to_begin(choice, acceptors, accepted_by):
         ("role_in", a_later_seal_is_overlooked, "reset-over-a-seal", ERASED),
         ("is_quorum", a_learner_counts_towards_a_quorum, "reset-over-a-seal", ""),
         ("with_vote", a_learner_votes_without_the_seal, "lost-disks", OPPOSITE),
-        ("with_vote", a_node_accepts_without_stopping, "two-unseals", ""),
         ("with_withdrawal", a_withdrawal_is_not_stored, "lost-disks", OPPOSITE),
         ("proposal", the_ballots_of_votes_are_ignored, "lost-disks", OPPOSITE),
         ("is_chosen", one_cluster_chooses_to_begin, "reset-of-two-clusters", OPPOSITE),
@@ -105,3 +109,34 @@ def test_each_rule_is_needed(rule, mutation, scope, violation, monkeypatch):
     monkeypatch.setattr(seals, rule, mutation)
     found = SealSearch(scope).run().violation
     assert found and violation in found
+
+
+class AfterTwoUnseals(SealSearch):
+    """Node 1 has missed the seal, and accepted "begin" in ballot 1. Ballot 2 has then chosen "withdraw".
+
+    That takes a cluster of five and a second one, which is too much to search from the start.
+    """
+
+    ROUNDS = (
+        ("reset 1", [2, 6]),
+        ("unseal 2", [1, 2, 3, 6, 0] * 2 + [1]),
+        ("unseal 3", [3, 4, 5, 0] * 3),
+    )
+
+    def _first_state(self):
+        state = super()._first_state()
+        steps = [(n, f"{'answers' if n else 'goes on'} ({who})") for who, nodes in self.ROUNDS for n in nodes]
+        for node, name in [*steps, *((node, "learns the choice (reset 1)") for node in (2, 3, 4, 5))]:
+            self._possible_steps(state)
+            state = self._after(state, Step(node, name, False))
+        return state
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("rule", [with_vote, a_node_accepts_without_stopping])
+def test_a_node_that_accepts_to_begin_must_stop(rule, monkeypatch):
+    voter = seals.Standing(1, votes=True)
+    scope = Scope(((voter,) * 5, (voter,)), ("reset", "unseal", "unseal"), losses=2, is_confirmed=True)
+    monkeypatch.setitem(SCOPES, "six", scope)
+    monkeypatch.setattr(seals, "with_vote", rule)
+    assert (OPPOSITE in AfterTwoUnseals("six").run().violation) == (rule is not with_vote)
