@@ -7,6 +7,7 @@ from consensus.protocol import seals
 from consensus.protocol.seals import proposal, role_in, with_vote
 from consensus.simulation.breadth_first import Step
 from consensus.simulation.seal_search import SAFEGUARDS, SCOPES, Scope, SealSearch
+from consensus.simulation.small_world import ViolationError
 
 QUICK = ("reset-of-five", "reset-of-two-clusters", "lost-disks")
 SLOW = ("confirm", "promise", "lives")
@@ -111,32 +112,28 @@ def test_each_rule_is_needed(rule, mutation, scope, violation, monkeypatch):
     assert found and violation in found
 
 
-class AfterTwoUnseals(SealSearch):
-    """Node 1 has missed the seal, and accepted "begin" in ballot 1. Ballot 2 has then chosen "withdraw".
-
-    That takes a cluster of five and a second one, which is too much to search from the start.
-    """
-
-    ROUNDS = (
-        ("reset 1", [2, 6]),
-        ("unseal 2", [1, 2, 3, 6, 0] * 2 + [1]),
-        ("unseal 3", [3, 4, 5, 0] * 3),
-    )
-
-    def _first_state(self):
-        state = super()._first_state()
-        steps = [(n, f"{'answers' if n else 'goes on'} ({who})") for who, nodes in self.ROUNDS for n in nodes]
-        for node, name in [*steps, *((node, "learns the choice (reset 1)") for node in (2, 3, 4, 5))]:
-            self._possible_steps(state)
-            state = self._after(state, Step(node, name, False))
-        return state
+def walk_to_a_forgotten_withdrawal(search):
+    """Node 1 accepts "begin" without the seal. Ballot 2 withdraws it, and two acceptors forget that."""
+    rounds = {"reset 1": [2, 6], "unseal 2": [1, 2, 3, 6, 0] * 2 + [1], "unseal 3": [3, 4, 5, 0] * 3}
+    steps = [(n, f"{'answers' if n else 'goes on'} ({who})") for who, nodes in rounds.items() for n in nodes]
+    steps += [(node, "learns the choice (reset 1)") for node in (2, 3, 4, 5)]
+    for lost in (3, 4):
+        told = [(node, "tells the learner") for node in range(1, 6) if node != lost]
+        steps += [(lost, "loses its disk"), *told, (lost, "votes again")]
+    state = search._first_state()
+    for step in (Step(node, name, False) for node, name in steps):
+        if step not in search._possible_steps(state):
+            return step[:2]
+        search._check(state := search._after(state, step), step.node)
+    return None
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("rule", [with_vote, a_node_accepts_without_stopping])
-def test_a_node_that_accepts_to_begin_must_stop(rule, monkeypatch):
+def test_a_node_that_accepts_to_begin_must_stop(monkeypatch):
+    """That takes a cluster of five and a second one, which is too much to search."""
     voter = seals.Standing(1, votes=True)
     scope = Scope(((voter,) * 5, (voter,)), ("reset", "unseal", "unseal"), losses=2, is_confirmed=True)
     monkeypatch.setitem(SCOPES, "six", scope)
-    monkeypatch.setattr(seals, "with_vote", rule)
-    assert (OPPOSITE in AfterTwoUnseals("six").run().violation) == (rule is not with_vote)
+    assert walk_to_a_forgotten_withdrawal(SealSearch("six")) == (1, "tells the learner")
+    monkeypatch.setattr(seals, "with_vote", a_node_accepts_without_stopping)
+    with pytest.raises(ViolationError, match=OPPOSITE):
+        walk_to_a_forgotten_withdrawal(SealSearch("six"))
