@@ -13,6 +13,7 @@ from consensus.storage.folder import NodeFolder
 def any_node_speaks_for_its_cluster(patch):
     """Defect 55."""
     patch.setattr(seals, "is_quorum", lambda members, standings: any(node in standings for node in members))
+    patch.setattr(seals, "is_chosen", lambda *given: True)
 
 
 def a_sealed_node_goes_on(patch):
@@ -111,6 +112,7 @@ def an_acknowledged_seal_counts(patch):
 
     patch.setattr(Sealing, "ask", only_once)
     patch.setattr(Sealing, "_confirm", as_acknowledged)
+    a_command_begins_without_a_vote(patch)  # the node that has lost its disk would refuse it
 
 
 def a_seal_carries_no_lives(patch):

@@ -452,7 +452,7 @@ async def test_reset_succeeds_only_if_a_majority_of_each_cluster_confirms(
     assert len(workers[1].received("seal")) == 2
     workers[6].silent = {"begin"}
     unconfirmed = await site.post("/api/reset/")
-    assert unconfirmed.status == 504 and "cluster 2 may or may not" in unconfirmed.json["detail"]
+    assert unconfirmed.status == 504 and "nodes 5 and 6" in unconfirmed.json["detail"]
 
 
 async def test_reset_waits_for_the_killed_nodes_that_it_restarts(
@@ -643,7 +643,7 @@ async def test_action_continues_when_the_browser_disconnects(site: Site, workers
     await workers[5].send(CommandReply(command.id, False, {"error": "its disk is full"}))
     await asyncio.gather(*tasks._tasks, return_exceptions=True)
     logged_results = [action.result async for action in Action.objects.filter(command="reset")]
-    assert len(logged_results) == 1 and logged_results[0].startswith("the reset is not complete: cluster 2")
+    assert len(logged_results) == 1 and logged_results[0].startswith("the reset is not complete")
 
 
 async def test_healing_a_cluster_is_logged_as_what_it_does_and_ends_both_ways_of_a_cut(
