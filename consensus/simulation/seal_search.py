@@ -67,9 +67,9 @@ class Scope(NamedTuple):
 
 
 SCOPES: Final = {
-    "two-resets": Scope((_THREE,), ("reset", "reset"), losses=0),
+    "two-resets": Scope((_THREE,), ("reset", "reset")),
     "reset-of-two-clusters": Scope((_THREE, (_VOTER,)), ("reset",)),
-    "reset-of-five": Scope(((_VOTER,) * 5,), ("reset",), is_confirmed=True),
+    "reset-of-five": Scope(((_VOTER,) * 5,), ("reset",)),
     "reset-withdrawn": Scope((_THREE,), ("reset", "unseal")),
     "two-clusters-withdrawn": Scope((_THREE, (_VOTER,)), ("reset", "unseal"), 1, True, retires=True),
     "two-unseals": Scope((_THREE,), ("reset", "unseal", "unseal"), losses=0, is_confirmed=True),

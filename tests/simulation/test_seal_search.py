@@ -13,7 +13,7 @@ QUICK = ("reset-of-five", "reset-of-two-clusters", "lost-disks")
 SLOW = ("confirm", "promise", "lives")
 ERASED, OPPOSITE, STOPPED = "which will be erased", "would propose the opposite", "stays stopped"
 WITHOUT = {
-    "ticket": ("reset-of-five", OPPOSITE),
+    "ticket": ("reset-of-five", ""),
     "vote-ticket": ("lost-disks", OPPOSITE),
     "quorum": ("reset-over-a-seal", ""),
     "confirm": ("reset-withdrawn", OPPOSITE),
