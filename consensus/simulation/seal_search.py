@@ -67,7 +67,7 @@ class Scope(NamedTuple):
 
 
 SCOPES: Final = {
-    "two-resets": Scope((_THREE,), ("reset", "reset")),
+    "two-resets": Scope((_THREE,), ("reset", "reset"), losses=0),
     "reset-of-two-clusters": Scope((_THREE, (_VOTER,)), ("reset",)),
     "reset-of-five": Scope(((_VOTER,) * 5,), ("reset",)),
     "reset-withdrawn": Scope((_THREE,), ("reset", "unseal")),
