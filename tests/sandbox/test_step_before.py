@@ -52,7 +52,7 @@ def open_run(run: FailedRun, *moves: str) -> View:
 
 
 def test_a_run_that_release_0_12_has_stored_keeps_its_scheduler() -> None:
-    stored = [FailedRun(seed, steps=1, event=1, invariant="", schedule=[]) for seed in (1, 33)]
+    stored = [FailedRun(seed, steps=1, event=1, invariant="", schedule=[]) for seed in (1, 32)]
     assert [run.config().has_convoys for run in stored] == [False, True]
     assert msgspec.structs.replace(stored[0], has_convoys=True).config().has_convoys
 

@@ -52,8 +52,7 @@ def test_invariants_hold_across_clusters(seeds: range) -> None:
         event_counts["audit cuts"] += world.whole.cuts
         event_counts["crashes"] += world.injector.crashes
         event_counts["elections"] += sum(checker.elections for checker in world.checkers.values())
-        event_counts["lost conflicts"] += sum(client.conflicts for client in world.clients.values())
-    assert len(event_counts) == 6 and all(event_counts.values()), event_counts
+    assert len(event_counts) == 5 and all(event_counts.values()), event_counts
 
 
 @pytest.mark.deep

@@ -50,7 +50,9 @@ def test_invariants_hold_while_accounts_move(first_seed: int) -> None:
     "seed", [1, *(pytest.param(seed, marks=pytest.mark.deep) for seed in (2, 40, 1_001))]
 )
 def test_invariants_hold_under_the_sandboxs_wait_die(seed: int) -> None:
-    assert play(replace(config_of(seed), has_convoys=False), STEPS, commits=COMMITS)[1] is None
+    world, violation = play(replace(config_of(seed), has_convoys=False), STEPS, commits=COMMITS)
+    assert violation is None
+    assert seed != 1 or any(client.conflicts for client in world.clients.values())
 
 
 @pytest.mark.deep
