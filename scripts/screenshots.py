@@ -27,16 +27,11 @@ MOVING_FRAMES = 9
 """The frames of a beat in which something moves. The last one is held, so that the sentence can be read."""
 HOLD_MS = 900
 MAP_FILM: ViewportSize = {"width": 900, "height": 460}
-MAP_FRAMES = {"traffic": (1, 100), "groups": (7, 220), "plan": (7, 220), "move": (18, 0), "result": (5, 270)}
-"""For each state of the map, its frames and the time between them; the moves take as long as they need."""
-SHORT_MAP_FRAMES = {
-    "traffic": (1, 100),
-    "groups": (1, 1_600),
-    "plan": (1, 1_600),
-    "move": (3, 0),
-    "result": (1, 1_400),
-}
+MAP_FRAMES = {"traffic": 1, "groups": 5, "divide": 4, "plan": 4, "move": 12, "result": 4}
+"""For each state of the map, the frames of each of its beats."""
+SHORT_MAP_FRAMES = {"traffic": 1, "groups": 1, "divide": 1, "plan": 0, "move": 2, "result": 1}
 """The same for the end of the README's first film."""
+MAP_BEAT_MS = 1_600
 MOVES_MS = 10_400
 MAP_FRAME_MS = 150
 SHOWN_MOVES_MS = 3_600
@@ -218,12 +213,14 @@ def shoot_map(site: Site, folder: Path) -> bytes:
     return stage.save(page, folder).read_bytes()
 
 
-def film_map(page: Page, steps: dict[str, tuple[int, int]]) -> Frames:
+def film_map(page: Page, counts: dict[str, int]) -> Frames:
     frames: Frames = []
-    for state, (count, step_ms) in steps.items():
-        ms = step_ms or MOVES_MS // count
+    state = ""
+    while state != "result":
+        state = str(page.locator("#stage").get_attribute("data-following"))
+        count = counts[state]
         for number in range(1, count + 1):
-            page.clock.run_for(ms)
+            page.clock.run_for((MOVES_MS if state == "move" else MAP_BEAT_MS) // count)
             page.evaluate(ADVANCE_JS, 10_000)
             shown_ms = MAP_HOLD_MS if number == count else MAP_FRAME_MS
             image = Image.open(io.BytesIO(page.screenshot())).convert("RGB")

@@ -26,7 +26,7 @@ pytestmark = [pytest.mark.alone, pytest.mark.controls, pytest.mark.timeout(400)]
 WAIT_MS = 60_000
 ACCOUNTS = 360
 BY_NUMBER = [1] * 120 + [2] * 120 + [3] * 120
-STATES = ["traffic", "groups", "plan", "move", "result"]
+STATES = ["traffic", "groups", "divide", "plan", "move", "result"]
 
 
 @pytest.fixture
@@ -83,7 +83,7 @@ def test_one_click_sorts_the_bank(visitor: Visitor, axe: str, tmp_path: Path) ->
     assert serious_violations(page, axe) == []
     _step_through_the_states(page, sorted_owners)
     _ask_why(page, run["moves"][0][0])
-    _look_at_the_search_and_the_charts(visitor, url)
+    _look_at_the_charts(visitor, url)
     _follow_a_batch(visitor, url)
 
     click(page, "More")
@@ -115,7 +115,9 @@ def _step_through_the_states(page: Page, sorted_owners: list[int]) -> None:
     show_state(page, "traffic")
     expect_dots(page, BY_NUMBER)
     for state in STATES[1:]:
-        click(page, "One beat forward")
+        left = page.locator(".map-picture").get_attribute("data-state")
+        while page.locator(".map-picture").get_attribute("data-state") == left:  # Divide has several beats
+            click(page, "One beat forward")
         expect_state(page, state)
     click(page, "One beat back")
     moment = page.get_by_role("slider", name="Moment of the move")
@@ -176,23 +178,9 @@ def _ask_why(page: Page, account: int) -> None:
     expect(why.locator("h2")).to_have_text(f"Why account {account} moved")
 
 
-def _look_at_the_search_and_the_charts(visitor: Visitor, url: str) -> None:
+def _look_at_the_charts(visitor: Visitor, url: str) -> None:
     page = visitor.page
     page.goto(url)
-    # Which searches have made passes depends on the traffic. One with levels is drawn, if there is one.
-    stored = api_get(visitor, f"/api{urlsplit(url).path}picture/")["search"]
-    searches = [one for one in stored if one["cuts"]]
-    levelled = [one for one in searches if len(one["levels"]) > 1 and one["method"] != "v-cycle"]
-    sizes = [", ".join(str(level["vertices"]) for level in one["levels"]) for one in levelled or searches]
-    sizes = [one for one in sizes if one.partition(",")[0] == str(ACCOUNTS)]
-    assert sizes, "a search begins with all accounts"
-    unfold(page, "How it was divided")
-    expect(
-        page.get_by_role("img", name=re.compile(f"levels of ({'|'.join(sizes)}) vertices"))
-    ).to_be_visible()
-    page.get_by_role("link", name="Try it by hand").click()
-    page.go_back()
-    click(page, "Back to the map")
     page.locator("[data-charts]").scroll_into_view_if_needed()
     for name, lines in (("share", 2), ("rate", 2), ("course", 3)):
         chart = page.locator(f"[data-chart={name}]")
