@@ -18,6 +18,7 @@ const CAPTIONS = {
     if (method === WHOLE_GROUPS)
       return "Each group gets a cluster: where most of its accounts are, if there is room. No net inside a group is cut.";
     if (method === "v-cycle") return "The vertices start in the clusters that an earlier multilevel search gave them.";
+    if (method === "trial + FM") return "The accounts start in the clusters that the planner's trial gave them.";
     return "This small hypergraph is divided among the clusters, so that few nets are cut.";
   },
   unfold: (_, division) =>
