@@ -3,6 +3,7 @@
 import random
 import re
 from collections import Counter
+from itertools import batched
 
 import pytest
 from playwright.sync_api import Page, expect
@@ -31,10 +32,12 @@ def send_bills_and_transfers(visitor: Visitor) -> list[list[int]]:
     ] + [[1, 2, 3, 4, 5, 6]] * 3
     rng.shuffle(sent)
     legs = [{"legs": [[payer, -len(payees)], *([payee, 1] for payee in payees)]} for payer, *payees in sent]
-    response = visitor.context.request.post(
-        "/api/transactions/batch/", headers=auth_headers(visitor), data=legs, timeout=120_000
-    )
-    assert response.text().count('"committed"') >= SENT, response.text()[:500]
+    # In one batch, those that cross would end last, and the traffic would seem to change.
+    for some in batched(legs, 20, strict=True):
+        response = visitor.context.request.post(
+            "/api/transactions/batch/", headers=auth_headers(visitor), data=list(some)
+        )
+        assert [each["outcome"] for each in response.json()["results"]] == ["committed"] * len(some)
     return sent
 
 

@@ -123,7 +123,10 @@ const KINDS = {
     withAccounts(picture, run.status === "refused" ? "accounts, and no recent transfer" : "accounts"),
 
   before(content, { state }) {
-    const figures = withShares([shareBefore(content)], `of transfers ${crossIn(content)} clusters`);
+    // A plan for changing traffic, and an uploaded one, are judged on the newest transfers of their window.
+    const isOfNewest = content.run?.before && Math.abs(shareBefore(content) - content.picture.cross_shard_pct) > 0.01;
+    const whose = isOfNewest && content.picture.transactions ? "the newest transfers" : "transfers";
+    const figures = withShares([shareBefore(content)], `of ${whose} ${crossIn(content)} clusters`);
     return {
       ...figures,
       rate: state === "groups" ? null : planRateOf(content.run, content.run?.before?.throughput_tps),
