@@ -9,13 +9,7 @@ from consensus.redistribution.next_epoch.planner import DRIFT_POINTS, margin
 from consensus.redistribution.partitioner.request import coverage
 from consensus.redistribution.partitioner.traffic import Ids, Sample
 
-NEWEST_SHARE: Final = 0.2
 UNSEEN_MAX_PCT: Final = 10.0
-
-
-def _older_and_newest(sample: Sample) -> tuple[Sample, Sample]:
-    is_newest = np.arange(sample.count) >= int((1 - NEWEST_SHARE) * sample.count)
-    return sample.select(~is_newest), sample.select(is_newest)
 
 
 def _unseen_pct(older: Sample, newest: Sample) -> float:
@@ -24,7 +18,7 @@ def _unseen_pct(older: Sample, newest: Sample) -> float:
 
 
 def has_drifted(sample: Sample, blocks: Ids) -> bool:
-    older, newest = _older_and_newest(sample)
+    older, newest = sample.shown_and_held_back()
     return abs(newest.cross_shard_pct(blocks) - older.cross_shard_pct(blocks)) > DRIFT_POINTS
 
 
@@ -36,7 +30,7 @@ def is_steady(sample: Sample, blocks: Ids) -> bool:
     """
     return (
         coverage(sample.count, sample.uses()).is_enough
-        and _unseen_pct(*_older_and_newest(sample)) <= UNSEEN_MAX_PCT
+        and _unseen_pct(*sample.shown_and_held_back()) <= UNSEEN_MAX_PCT
         and not has_drifted(sample, blocks)
     )
 
@@ -46,7 +40,7 @@ def reservations(sample: Sample, target: Ids, plan: dict[str, Any], price: float
 
     ``target`` is the placement after the plan's moves.
     """
-    older, newest = _older_and_newest(sample)
+    older, newest = sample.shown_and_held_back()
     share_pct, points = plan["predicted"]["cross_shard_pct"], margin(newest.crosses(target), ())
     saved_share = (plan["before"]["cross_shard_pct"] - share_pct) / 100
     return {

@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from consensus.redistribution.partitioner.division import FROM_TRIAL, V_CYCLE, Division, Step
+from consensus.redistribution.partitioner.division import FROM_TRIAL, Division, Step
 from consensus.redistribution.partitioner.groups import find_groups
 from consensus.redistribution.partitioner.idle import Mask, Room
 from consensus.redistribution.partitioner.load_slack import LOAD_WEIGHT, LoadSlack
@@ -171,10 +171,9 @@ class Busy:
         earlier = tried.contest._replace(is_of_trial=True) if tried and tried.contest else None
         if search_only or self.groups is None:
             found = search()
-            is_continued = tried is not None and found[0].method in (V_CYCLE, FROM_TRIAL)
             contest = Contest(self, found, BY_COST) if len(found) > 1 else None
-            placed = Placed(self.accounts, found[0], earlier if is_continued else contest, self.slack.aimed)
-            return self._priced(placed, refine)
+            contest = contest or (earlier if found[0].method == FROM_TRIAL else None)
+            return self._priced(Placed(self.accounts, found[0], contest, self.slack.aimed), refine)
         found = () if tried and tried.is_grouped else search()
         whole = self._whole_groups(self.groups, refine)
         if not found:
