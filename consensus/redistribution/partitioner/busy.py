@@ -132,7 +132,7 @@ class Busy:
 
     @cached_property
     def _degrees(self) -> Floats:
-        return self._per_weight * self.nets.degrees()
+        return self._per_weight * self.nets.degrees().astype(np.float64)
 
     @cached_property
     def groups(self) -> Ints | None:

@@ -103,7 +103,8 @@ def multilevel(
                 }
             )  # fmt: skip
     # Go back from the coarsest level to the finest, and refine the partition on each.
-    part, parts = part_by_level[-1], []
+    part = part_by_level[-1]
+    parts: list[Ids] = []
     for depth in range(len(levels) - 1, -1, -1):
         level_graph: GraphArrays = to_graph_arrays(levels[depth].graph)
         constraints = Terms(
