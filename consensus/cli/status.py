@@ -149,7 +149,9 @@ def _differences(file: Topology, bank: Survey, options: dict[str, Any]) -> Itera
         f"cluster {each.id} was added" for each in present.clusters if each.id not in file.listed_by_id
     ]
     changes += [f"cluster {each.id} was retired" for each in present.retired if each.id in file.cluster_by_id]
-    for node in bank.nodes.values():
+    # Only the members of a cluster store each other's lives.
+    known = (each for each in bank.clusters if any(node.is_intact for node in each.nodes))
+    for node in (node for cluster in known for node in cluster.nodes):
         if (planned := file.nodes.get(node.id)) and planned.life < node.life:
             changes.append(f"node {node.id} was replaced")
         elif planned and planned.life > node.life:

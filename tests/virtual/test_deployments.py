@@ -118,6 +118,9 @@ async def test_status_names_what_a_file_lacks_and_writes_the_present_topology(ba
     assert (code, nodes[3]["port"], nodes[3]["life"]) == (0, 7203, 1) and "node 3 was replaced" in advice
     await shown(stale, capsys, "--output", stale)
     assert stale.read_text() == path.read_text() and (await shown(stale, capsys))[3] == []
+    for node in (1, 2, 3):
+        bank.kill(node)
+    assert "only in" not in str((await shown(path, capsys))[3])
 
 
 # --- replace ---------------------------------------------------------------------------------------
