@@ -48,7 +48,7 @@ async def test_backup_under_load_restores_a_consistent_state(bank: LocalBank, tm
                 for sender in commits_by_sender:
                     group.create_task(send_transfers(sender))
                 await wait_until_every_sender_commits()
-                metadata, _ = await backup.save(admin, backup_path, progress_messages.append)
+                metadata, *_ = await backup.save(admin, backup_path, progress_messages.append)
                 await wait_until_every_sender_commits()
                 stop_load.set()
             assert (await client.transfer(2, 1, 50)).outcome == "committed"
