@@ -74,7 +74,9 @@ def keep_changing(page: Page) -> None:
         kind = is_of_parts, request.headers.get("hx-target"), *re.findall(r"part=\w+", request.url)
         if kind not in answers:
             first = route.fetch(url=re.sub(r"seen=[^&]*", "", request.url))
-            headers = {name: value for name, value in first.headers.items() if "hx-" in name}
+            headers = {
+                name: value for name, value in first.headers.items() if name.startswith(("hx-", "bank-"))
+            }
             answers.setdefault(kind, (first.text(), headers))  # another request may have overtaken this one
         html, headers = answers[kind]
         lines = rf"\g<0>{'<p>news</p>' * (1 + next(turns) % 3)}"

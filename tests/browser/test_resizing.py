@@ -97,3 +97,28 @@ def test_every_link_works_on_a_bank_without_its_first_clusters(browser, tmp_path
         expect(page.locator("[value=shown]")).to_have_count(0)
         visitor.close()
     assert visitor.page_problems == []
+
+
+def test_a_page_that_has_missed_a_retirement_goes_on_without_a_reload(browser, tmp_path):
+    with running_bank(tmp_path / "bank", "--clusters", "2", "--nodes", "1", "--accounts", "40") as url:
+        visitor = Visitor(browser, url)
+        visitor.sign_in_without_page()
+        page, sockets, is_reachable = visitor.page, [], True
+
+        def connect(socket):
+            sockets.append(socket)
+            if is_reachable:
+                socket.connect_to_server()
+
+        page.route_web_socket(re.compile("/ws/live/"), connect)
+        visitor.open_live_page().evaluate("window.isSamePage = true")
+        is_reachable = False
+        sockets[-1].close()
+        api_post(visitor, "/api/clusters/1/resize/", nodes=2)
+        until(partial(is_resized, visitor, 1), "the resize is done")
+        is_reachable = True
+        sockets[-1].close()
+        expect(page.get_by_role("button", name="Cluster 3: open")).to_be_visible()
+        expect(page.get_by_role("button", name="Cluster 1: open")).to_have_count(0)
+        assert page.evaluate("window.isSamePage")
+        visitor.close()
