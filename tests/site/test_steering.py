@@ -209,7 +209,7 @@ async def test_move_of_a_plan_from_before_a_cluster_was_added_is_explained(nodes
     from bankweb.redistribution import records
 
     row = await records.find((await nodes.run("redistributions/move", {"accounts": [1], "to": 2}))["id"])
-    plan = records.unpacked(row.plan) | {"weights": [[30, 10], [90, 90]]}
+    plan = records.unpacked(row.plan) | {"weights": [[30, 10], [90, 90]], "clusters": [1, 2]}
     await records.change(row, plan=records.packed(plan))
     reason = (await nodes.site.get(f"/api/redistributions/{row.key}/moves/1/")).json
     assert [share["before"] for share in reason["load_pct"]] == [75, 25]
