@@ -1,6 +1,7 @@
 """An id is given once, whatever a restore undoes. Only a reset returns to the initial accounts."""
 
 import asyncio
+from contextlib import suppress
 from functools import partial
 from unittest import mock
 
@@ -15,6 +16,7 @@ from consensus.supervisor.audit import audit
 from tests.virtual.bank import Setup, on_virtual_bank, until
 from tests.virtual.operators import before_upload
 from tests.virtual.test_openings import SINGLES, N, move, opened
+from tests.virtual.test_seals import losing, part
 
 
 async def save(bank):
@@ -204,3 +206,41 @@ async def test_a_restore_warns_if_only_a_minority_has_kept_its_disks(bank):
         bank.start(node)
     await asyncio.sleep(2)
     assert "The ids from 31 on will be given anew" in await restore(bank)
+
+
+@pytest.mark.long
+@on_virtual_bank(Setup(clusters=1, nodes=3, accounts=N))
+async def test_a_slow_answer_after_the_seal_does_not_pass_for_no_further_account(bank):
+    async def open_after_a_break():
+        bank.network.reset("operator")  # that ends the pause of openings
+        await asyncio.sleep(0.5)
+        assert await bank.process("customer").spawn(opened(bank)) == range(31, 32)
+
+    async def stall_once_sealed():
+        await until(lambda: any(node.folder.seals for node in bank.nodes.values()))
+        bank.network.cut(["operator"], list(bank.nodes), 1.2)
+
+    await save(bank)
+    command = bank.process("operator").spawn(restore(bank, books=before_upload(open_after_a_break)))
+    with pytest.raises(BackupError, match="nothing was changed"):
+        await asyncio.gather(stall_once_sealed(), command)
+    assert await opened(bank) == range(32, 33)
+
+
+@pytest.mark.long
+@on_virtual_bank(Setup(clusters=1, nodes=3, accounts=N))
+async def test_a_repeated_restore_does_not_believe_only_a_node_that_lacks_the_first_ones_state(bank):
+    """Node 1 misses the seal, and follows node 3, which alone has begun, and then dies."""
+    await save(bank)
+    assert await opened(bank) == range(31, 32)
+    part(bank, [2], [1, 3], 20)
+    with mock.patch.object(bank.nodes[3], "transmit"):
+        with losing("seal", [1]), losing("begin", [2]), pytest.raises(restoring.UnconfirmedError):
+            await restore(bank)
+        await until(lambda: bank.nodes[1].incarnation == 2)
+        bank.kill(3)
+    assert bank.nodes[1].has_placeholder_state() and bank.nodes[2].incarnation == 1
+    with suppress(restoring.UnconfirmedError):  # the two cannot elect a leader yet
+        await restore(bank)
+    await asyncio.sleep(20)
+    assert await opened(bank) == range(32, 33)
