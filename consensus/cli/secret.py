@@ -25,10 +25,16 @@ from consensus.cli.common.command import EXIT_FAILED, EXIT_USAGE, UsageError, pr
 from consensus.net.tls import CA_FILE
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
-from consensus.protocol.topology_hosts import ALL_INTERFACES, generate_hosts, with_new_cluster
+from consensus.protocol.topology_hosts import (
+    ALL_INTERFACES,
+    AUTHORITY,
+    CLIENT,
+    generate_hosts,
+    with_new_cluster,
+)
 from consensus.storage.files import Files
 from consensus.supervisor import certificates
-from consensus.supervisor.certificates import AUTHORITY, CLIENT, TOPOLOGY_FILE
+from consensus.supervisor.certificates import TOPOLOGY_FILE
 from consensus.supervisor.folder import write_durably
 
 NAME: Final = "secret"
