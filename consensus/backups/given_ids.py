@@ -15,13 +15,13 @@ from consensus.protocol.topology import Topology
 from consensus.protocol.types import ACCOUNTS_MAX, AccountId, ClusterId, majority
 
 
-async def keep(command: Sealing, contents: Contents, report: Callable[[str], None]) -> None:
+def keep(command: Sealing, answers: Answers, contents: Contents, report: Callable[[str], None]) -> None:
     """Add the accounts that were opened after the backup to its ``contents``, without money.
 
-    The restore, ``command``, is also set to give up if the bank opens further accounts meanwhile.
+    The nodes gave ``answers`` after they had paused their openings. The restore, ``command``, is also set to
+    give up if the bank opens further accounts all the same.
     """
-    await command.send("pause_openings", {node: {} for node in command.nodes})
-    answers, saved = await command.ask(), contents.last_account
+    saved = contents.last_account
     last = max(saved, _last_given(command.topology, answers))
     if last > saved:
         _add(contents.states, last)

@@ -92,7 +92,8 @@ async def restore(
                 await _require_quorums(command)
                 if not overwrite:
                     await _require_own_or_unused(fleet, command.nodes, contents.cut)
-                await given_ids.keep(command, contents, report)
+                await command.send("pause_openings", {node: {} for node in command.nodes})
+                given_ids.keep(command, await _require_quorums(command), contents, report)
                 topology = _with_adopted(command, contents, report)
                 if faults and folding.needs_folding(contents, topology):
                     raise TornError(f"{archive.name} is torn, so it fits only a bank with the same clusters")
@@ -189,11 +190,12 @@ async def _begin(fleet: AdminClient, command: sealing.Sealing, contents: Content
         raise UnconfirmedError(f"{effect}: {error}") from error
 
 
-async def _require_quorums(command: sealing.Sealing) -> None:
+async def _require_quorums(command: sealing.Sealing) -> sealing.Answers:
     try:
-        command.require_quorums(await command.ask())
+        command.require_quorums(answers := await command.ask())
     except OperatorError as error:
         raise BackupError(str(error)) from error
+    return answers
 
 
 def _with_adopted(command: sealing.Sealing, contents: Contents, report: Report) -> Topology:
