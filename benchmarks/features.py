@@ -28,7 +28,7 @@ LOOKUPS: Final = """accounts/1/ accounts/1/replicas/ accounts/?limit=1000 accoun
     accounts/1/statement/ nodes/ nodes/1/db/ nodes/1/log/?limit=1 nodes/1/locks/ views/ performance/ metrics/
     shard-map/ recordings/ transactions/ transactions/?account=1 transactions/?outcome=aborted
     transactions/bulk/ transactions/?reference=rent&account=2 transactions/?reference=rent&outcome=aborted
-    map/now/"""
+    map/now/ transactions/committed/"""
 SURVEYS: Final = """accounts/summary/ audit/ audit/?totals=1 nodes/1/export/ accounts/1/statement.csv map/
     map/accounts/1/ map/traffic/ access-stats/"""
 """Unlike the others, these read all accounts or all recent transfers."""

@@ -2,8 +2,7 @@
 
 import heapq
 from collections.abc import Iterator
-from itertools import islice
-from operator import attrgetter, itemgetter
+from operator import attrgetter
 from typing import Final, NamedTuple
 
 import msgspec
@@ -17,7 +16,6 @@ from consensus.protocol.types import AccountId, SessionId, Slot
 
 NO_PARTNER: Final = 0
 _CHECKSUM_BYTES: Final = 4
-_delta: Final = itemgetter(1)
 
 
 class Damaged(ValueError):
@@ -137,25 +135,29 @@ class Singles(msgspec.Struct, array_like=True, frozen=True, gc=False):
             balance, time_ms = self.balances[leg], self.times_ms[row]
             yield Change(version, balance, time_ms, session, number, [line], len(all_legs))
 
-    def commits(self) -> Iterator[Commit]:
+    def _rows(self) -> Iterator[tuple[Slot, int, str, list[tuple[AccountId, int]]]]:
+        """The slot, time, id and legs of each transaction."""
         sessions = [session.hex() for session in self.sessions]
         columns = (self.slots, self.times_ms, self.session_indexes, self.numbers, self.sizes)
         legs = zip(self.accounts.values.tolist(), self.deltas.values.tolist(), strict=True)
         for slot, time_ms, index, number, size in zip(*(c.values.tolist() for c in columns), strict=True):
-            own_legs = list(islice(legs, size))
-            if min(map(_delta, own_legs)) < 0:
-                yield Commit(slot, time_ms, f"{sessions[index]}-{number}", 0, own_legs)
+            yield slot, time_ms, f"{sessions[index]}-{number}", [next(legs) for _ in range(size)]
+
+    def commits(self) -> Iterator[Commit]:
+        for slot, time_ms, id, legs in self._rows():
+            if any(delta < 0 for _, delta in legs):
+                yield Commit(slot, time_ms, id, 0, legs)
 
     def transfers(self) -> Iterator[Transfer]:
         """The transactions as transfers. One of more than two legs is split by pairing its legs in order."""
-        for commit in self.commits():
-            credited, receiver, due = (leg for leg in commit.legs if leg[1] > 0), 0, 0
-            for sender, delta in commit.legs:
+        for slot, time_ms, id, legs in self._rows():
+            credited, receiver, due = (leg for leg in legs if leg[1] > 0), 0, 0
+            for sender, delta in legs:
                 debit = -delta
                 while debit > 0:
                     receiver, due = (receiver, due) if due else next(credited)
                     amount = min(debit, due)
-                    yield Transfer(commit.slot, commit.time_ms, sender, receiver, amount, commit.id)
+                    yield Transfer(slot, time_ms, sender, receiver, amount, id)
                     debit, due = debit - amount, due - amount
 
     def last_transfer(self) -> Transfer | None:
