@@ -218,7 +218,7 @@ class Picture:
     def _lens(self, owners: Ints, targets: Ints) -> list[Net]:
         """All nets inside one small group, which has a dot for each account; none if there is no such group.
 
-        It prefers a group that the plan makes whole, then one that is scattered, and then the largest.
+        It prefers a group that the plan makes whole, then one that is scattered, and then a usual size.
         """
         groups, count = self.groups, self.groups.max() + 1
         members, drawn = np.flatnonzero(groups >= 0), groups[self._dots]
@@ -230,9 +230,9 @@ class Picture:
         def is_split(clusters: Ints) -> Any:
             return np.bincount(np.unique(clusters[members] * count + groups[members]) % count)[fitting] > 1
 
-        inside = touching(
-            self._sample, groups == fitting[np.lexsort((~is_split(owners), is_split(targets)))[0]]
-        )
+        oddness = np.abs(sizes[fitting] - np.median(sizes[fitting]))
+        best = fitting[np.lexsort((oddness, ~is_split(owners), is_split(targets)))[0]]
+        inside = touching(self._sample, groups == best)
         return heaviest(inside.select(~inside.crosses(groups)), TIES_MAX)
 
 

@@ -53,7 +53,7 @@ export function drawLens(paint, { disc, nets, ...lens }, scene, { unit }) {
   const { air, colours } = paint;
   if (disc) {
     const rim = polar(disc, disc.r, Math.atan2(lens.y - disc.y, lens.x - disc.x));
-    paint.way(rim, rim, lens, { stroke: colours.text, alpha: 1, width: 2 });
+    paint.way(rim, rim, lens, { stroke: colours.text, alpha: 0.45, width: 1 });
     paint.circle(air, disc, { stroke: colours.text, width: 2 });
   }
   paint.circle(air, lens, { fill: colours.surface, stroke: colours.text, width: 2 });
@@ -62,6 +62,16 @@ export function drawLens(paint, { disc, nets, ...lens }, scene, { unit }) {
   const lines = [`one group, in ${clusters} cluster${clusters === 1 ? "" : "s"}`, tallyOf(nets, scene.owners)];
   lines.forEach((line, index) => paint.label(line, paint.labelBox(line, { ...lens, r: lens.r + 1.6 * unit * index }, 1.05 * unit)));
   return places;
+}
+
+/** The accounts that FM is about to move, or has just moved, each with the way that it has come. */
+export function drawMovers(paint, { seatBefore, bend }, { ringed, ownersBefore }, marks) {
+  for (const dot of ringed) {
+    const [from, mark] = [seatBefore(dot), marks[dot]];
+    const way = { stroke: paint.hue(ownersBefore[dot]), alpha: 0.9, width: 2, end: mark.trip?.t ?? 1 };
+    if (ownersBefore[dot] !== mark.owner) paint.way(from, bend(ownersBefore[dot], mark.owner, from, mark.seat), mark.seat, way);
+  }
+  for (const mark of ringed.map((dot) => marks[dot])) paint.circle(paint.air, mark, { fill: paint.hue(mark.owner), stroke: paint.colours.text, width: 2 });
 }
 
 /** Where the dots are a sample, their number is not that of the accounts, and is left out. */

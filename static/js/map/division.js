@@ -7,6 +7,7 @@
  * @property {"contract" | "place" | "unfold" | "refine" | "settle" | "choice"} kind
  * @property {number} level 0 for single accounts
  * @property {number[]} owners where the planner has each dot by now
+ * @property {number[]} ownersBefore those of the frame before
  * @property {number[]} firsts for each dot, the first dot of its vertex
  * @property {number} vertices
  * @property {number} cut_pct the share of the plan's transactions that cross clusters with these owners
@@ -23,8 +24,8 @@ import { TIES_MAX } from "./ties.js";
 const LASTS_MS = { contract: 2_000, place: 2_000, unfold: 1_600, refine: 1_600, settle: 800, choice: 2_000 };
 const TRIP_MS = 1_100;
 /** More rings than these would hide the map. */
-const RINGED_MAX = 300;
-const RINGED_PX = 3.5;
+const RINGED_MAX = 150;
+const RINGED_PX = 5;
 const memos = new WeakMap();
 
 function memoOf(picture) {
@@ -55,7 +56,7 @@ function* replayed(picture) {
   const { steps, cut_pct, candidates } = picture.division;
   const levels = levelsOf(picture);
   let frame = { ...levels[0], owners: picture.owners, cut_pct };
-  const next = (changes) => (frame = { ...frame, moved: 0, ringed: [], ...changes });
+  const next = (changes) => (frame = { ...frame, ownersBefore: frame.owners, moved: 0, ringed: [], ...changes });
   for (const level of levels.slice(1)) yield next({ kind: "contract", ...level });
   for (const step of steps.slice(levels.length - 1)) {
     const { kind, level, moves, moved, cut_pct: cut } = step;
@@ -125,7 +126,7 @@ function groundOf(picture, box, isDivided) {
 }
 
 /** @returns {import("./territories.js").Layout} */
-export function layoutOfFrame(picture, { kind, firsts, owners, ringed, lasts }, box) {
+export function layoutOfFrame(picture, { kind, firsts, owners, ownersBefore, ringed, lasts }, box) {
   const isDivided = kind !== "contract";
   const memo = memoOf(picture);
   if (memo.box !== JSON.stringify(box)) Object.assign(memo, { box: JSON.stringify(box), grounds: {} });
@@ -144,5 +145,5 @@ export function layoutOfFrame(picture, { kind, firsts, owners, ringed, lasts }, 
     const flies = kind !== "place" && ringed.length > 0 && mark.owner !== owners[dot];
     return { ms, delay: 0, ...(flies && { flies, via: ground.bend(mark.owner, owners[dot], mark, seat) }) };
   };
-  return { ...ground, seat: (dot) => seats[dot], tripOf };
+  return { ...ground, seat: (dot) => seats[dot], seatBefore: (dot) => ground.seat(dot, ownersBefore[dot]), tripOf };
 }

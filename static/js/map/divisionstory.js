@@ -26,9 +26,9 @@ const CAPTIONS = {
       ? "The vertices unfold into their accounts again."
       : `The vertices unfold, level by level. On each, ${refinerOf(division).replace("The", "the")} moves those that lower the cut.`,
   refine: ({ moved }, division) =>
-    `${refinerOf(division)} tries single accounts in other clusters, and ${moved ? `moves ${count(moved)} of them` : "finds no move that pays"}.`,
+    `${refinerOf(division)} tries single accounts in other clusters, and ${moved ? `moves ${count(moved)}: to lower the cut, spare a move or keep the balance` : "finds no move that pays"}.`,
   settle: ({ moved }) => `The price of a move and the limits of the plan give ${accounts(moved)} another cluster.`,
-  choice: (_, { why }) => why,
+  choice: (_, { method, why }) => `The method “${method}” decides. ${why}`,
 };
 
 export const frameCaption = (frame, division) => CAPTIONS[frame.kind](frame, division);

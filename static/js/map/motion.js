@@ -19,7 +19,7 @@
 
 import { easeCubicInOut, easeCubicOut, easeSinInOut } from "../../vendor/d3-ease/d3-ease.min.js";
 import { make } from "../base/dom.js";
-import { drawFlows, drawHubNames, drawLens } from "./annotations.js";
+import { drawFlows, drawHubNames, drawLens, drawMovers } from "./annotations.js";
 import { layoutOfFrame } from "./division.js";
 import { dotNear, hubsOf } from "./dots.js";
 import { dotsOf, netsIn, NUMBERED_PX } from "./nets.js";
@@ -385,11 +385,12 @@ export class MapPicture extends EventTarget {
       paint.way(this.onScreen(trip.from), this.onScreen(trip.via), this.onScreen(seat), tail);
     }
     for (const cluster of this.scene.picture.clusters) paint.flock(this.airborne.filter(({ owner }) => owner === cluster).map((mark) => this.onScreen(mark)), cluster);
-    for (const dot of this.scene.frame?.ringed ?? this.scene.frozen ?? []) {
+    for (const dot of this.scene.frozen ?? []) {
       const at = this.onScreen(marks[dot]);
       paint.circle(air, { ...at, r: at.r + 0.8 }, { stroke: paint.colours.text, alpha: Math.min(1, at.r / 4), width: Math.min(3, Math.max(1, at.r / 5)) });
     }
     this.#drawLargeDots();
+    if (this.scene.frame && !focus) drawMovers(paint, this.layout, this.scene.frame, marks);
     this.inLens = this.layout.lens && !focus ? this.#drawLens(changed === 1) : null;
     if (this.scene.flows && visible > 0 && !focus) drawFlows(paint, { ...this.layout, flows: this.scene.flows }, this.scene.picture, box);
     if (this.scene.annotate && !focus) this.scene.annotate(paint, this.layout, this.scene.picture, box);

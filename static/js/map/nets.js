@@ -54,11 +54,11 @@ export function cornersOf(points) {
   return [...half(sorted), ...half(sorted.toReversed())];
 }
 
-/** The net whose hull is largest, and so plainest to see; undefined if there is none. */
-export function widest(nets, placeOf) {
+/** The net whose hull has the median area, and so is no sliver and hides little; undefined if there is none. */
+export function typical(nets, placeOf) {
   const twiceArea = (sum, a, index, all) => sum + all.at(index - 1).x * a.y - a.x * all.at(index - 1).y;
   const areas = nets.map(({ ends }) => cornersOf(ends.map(placeOf)).reduce(twiceArea, 0));
-  return nets[areas.indexOf(Math.max(...areas))];
+  return nets[areas.indexOf(areas.toSorted((a, b) => a - b)[areas.length >> 1])];
 }
 
 /**
@@ -74,7 +74,7 @@ export function drawHull({ air, colours }, points, { crosses, rim, alpha = 1, wi
     air.arc(corner.x, corner.y, rim, outward(before, corner), outward(corner, after));
   });
   air.closePath();
-  if (standsOut) Object.assign(air, { fillStyle: colours.surface, globalAlpha: 0.72 * alpha }).fill();
+  if (standsOut) Object.assign(air, { fillStyle: colours.surface, globalAlpha: 0.6 * alpha }).fill();
   const colour = crosses ? colours.crosses : colours.muted;
   Object.assign(air, { fillStyle: colour, strokeStyle: colour, lineWidth: width, globalAlpha: 0.16 * alpha });
   air.fill();
@@ -85,7 +85,7 @@ export function drawHull({ air, colours }, points, { crosses, rim, alpha = 1, wi
 }
 
 /**
- * The accounts of `nets` on a ring, where no hull covers a stranger. The widest hull stands out.
+ * The accounts of `nets` on a ring, where no hull covers a stranger. A typical hull stands out.
  * The dots are sorted by the picture's owners, so they keep their places whatever `owners` are shown. Returns those places.
  */
 export function drawRing(paint, circle, nets, { picture, owners }) {
@@ -96,7 +96,7 @@ export function drawRing(paint, circle, nets, { picture, owners }) {
   );
   const strength = Math.min(1, 2.6 / Math.sqrt(nets.length));
   const hulls = nets.filter(({ ends }) => ends.length > 2);
-  const first = widest(hulls, (dot) => places.get(dot));
+  const first = typical(hulls, (dot) => places.get(dot));
   const hull = ({ ends }, style) =>
     drawHull(
       paint,

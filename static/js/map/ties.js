@@ -1,7 +1,7 @@
 /** Draws the transfers of a `MapPicture` (motion.js) between its dots, wherever those are at the moment. */
 
 import { isCut } from "./dots.js";
-import { drawHull, FEW_NETS, weighed, widest } from "./nets.js";
+import { drawHull, FEW_NETS, typical, weighed } from "./nets.js";
 import { along } from "./paint.js";
 
 export const TIES_MAX = 420;
@@ -112,7 +112,7 @@ export class TieDrawing {
     const { paint, scene, box } = this;
     const isLabelled = scene.state === "traffic";
     for (const [crosses, alike] of Map.groupBy(hulls, ({ ends }) => isCut(ends, scene.owners))) {
-      const pins = this.#drawHull(widest(alike, (dot) => this.marks[dot].seat).ends, {
+      const pins = this.#drawHull(typical(alike, (dot) => this.marks[dot].seat).ends, {
         alpha,
         width: 2.5,
         standsOut: isLabelled,
