@@ -53,7 +53,7 @@ export class TieDrawing {
     const colour = scene.isUndivided ? paint.colours.muted : undefined;
     for (const tie of lines)
       this.#drawTie(tie.ends, { ...(isCut(tie.ends, scene.owners) ? red : style), end: grown(tie), colour });
-    const isCrowded = this.layout.lens || scene.frame || scene.state === "move";
+    const isCrowded = this.layout.lens || scene.frame || scene.state === "move" || scene.newerTies?.length > 0;
     if (!isCrowded) this.#drawExamples(hulls, visible);
     this.#drawNets(weighed(scene.newerTies ?? []), { alpha: visible, width: 3.5 });
   }
@@ -115,12 +115,13 @@ export class TieDrawing {
       const pins = this.#drawHull(typical(alike, (dot) => this.marks[dot].seat).ends, {
         alpha,
         width: 2.5,
-        standsOut: isLabelled,
+        standsOut: isLabelled && scene.layout === "traffic",
       });
       const label = `a ${crosses ? "cut" : "whole"} net of ${pins.length} accounts`;
-      const lowest = pins.reduce((a, b) => (b.y > a.y ? b : a));
-      if (isLabelled && alpha === 1)
-        paint.label(label, paint.labelBox(label, { ...lowest, r: lowest.r + 6 }, box.unit));
+      // One label goes below its hull and the other above, so that they seldom meet.
+      const { x, y, r } = pins.toSorted((a, b) => a.y - b.y).at(crosses ? -1 : 0);
+      const place = paint.labelBox(label, { x, y, r: crosses ? r + 6 : -r - 6 - 2 * box.unit }, box.unit);
+      if (isLabelled && alpha === 1) paint.label(label, place);
     }
   }
 
