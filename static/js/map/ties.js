@@ -35,6 +35,11 @@ export class TieDrawing {
     }
   }
 
+  get #isCrowded() {
+    const { frame, state, newerTies = [] } = this.scene;
+    return Boolean(this.layout.lens || frame) || state === "move" || newerTies.length > 0;
+  }
+
   #drawSample(style, visible, grown) {
     const {
       paint,
@@ -53,8 +58,7 @@ export class TieDrawing {
     const colour = scene.isUndivided ? paint.colours.muted : undefined;
     for (const tie of lines)
       this.#drawTie(tie.ends, { ...(isCut(tie.ends, scene.owners) ? red : style), end: grown(tie), colour });
-    const isCrowded = this.layout.lens || scene.frame || scene.state === "move" || scene.newerTies?.length > 0;
-    if (!isCrowded) this.#drawExamples(hulls, visible);
+    if (!this.#isCrowded) this.#drawExamples(hulls, visible);
     this.#drawNets(weighed(scene.newerTies ?? []), { alpha: visible, width: 3.5 });
   }
 
