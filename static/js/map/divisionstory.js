@@ -12,7 +12,7 @@ const refinerOf = ({ method }) => (method.startsWith("forecast") ? "The planner"
 const CAPTIONS = {
   contract: (_, { method }) =>
     `Accounts and their nets form a hypergraph. The planner contracts ${
-      method === WHOLE_GROUPS ? "each group into one vertex" : "accounts that share nets into ever fewer vertices"
+      method === WHOLE_GROUPS ? "each group into one vertex" : "it, level by level"
     }.`,
   place(_, { method }) {
     if (method === WHOLE_GROUPS)
