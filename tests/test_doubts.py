@@ -338,7 +338,7 @@ def test_a_refusal_names_every_column_in_doubt(tmp_path):
     ("answers", "lines"), [(["1", "all"], [2, 3]), (["1, 2", "2"], [3]), ([""], None), (["7"], None)]
 )
 async def test_at_a_terminal_load_asks_about_each_column(tmp_path, answers, lines):
-    async def ask(question):
+    async def ask(text, question):
         return left.pop(0)
 
     left = answers.copy()

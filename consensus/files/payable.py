@@ -123,7 +123,8 @@ def decide(table: TransferTable, choice: Choice) -> Decision:
         cells = {table.lines[index]: columns[place][index] for index in rows}
         column = _examine(titles, place, Counter(columns[place]), cells)
         if column.cause and (choice.all_rows or place in answered):
-            decision.remarks.append(f"Paid despite line {column.line}: {column.cause}.")
+            if place not in answered or any(cells.values()):  # to choose the empty cells needs no warning
+                decision.remarks.append(f"Paid despite line {column.line}: {column.cause}.")
             column = column._replace(line=0, cause="")
         if column.cause or column.offers[1:]:
             decision.columns.append(column)

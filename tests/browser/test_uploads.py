@@ -169,6 +169,10 @@ def test_any_column_can_choose_rows(visit: Visit, tmp_path: Path) -> None:
     page.get_by_role("checkbox", name="Sales").uncheck()
     page.get_by_role("button", name="Only the ticked rows").click()
     expect(page.get_by_role("button", name="Pay a total of 2")).to_be_visible()
+    page.get_by_role("link", name="Do not pay").click()
+    preview(page, file)
+    page.get_by_role("button", name="Pay a total of 3").click()
+    expect(page.locator("[data-state=complete] .answer dd")).to_have_text(["2"])
 
 
 @pytest.mark.parametrize(

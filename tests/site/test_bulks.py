@@ -564,7 +564,9 @@ async def test_the_ticked_values_are_paid_whatever_the_amounts_of_the_others(cle
 async def test_a_column_that_raises_no_doubt_can_choose_rows(clerk: Clerk, bank: FakeBank):
     url = await clerk.preview("from,to,amount,Department\n1,2,1,Sales\n1,3,2,IT\n")
     assert "Pay a total of 3" in await clerk.read(url)
-    await clerk.confirm(await clerk.choose(url, {3: "1"}))
+    unticked = await clerk.site.form(url, has_ticks="", shown_in="1", **{"column-3": "1"})
+    assert unticked.headers["location"] != url and not bank.submitted, "Pay does not pay an unticked row"
+    await clerk.confirm(unticked.headers["location"])
     assert [bank.balances[account] for account in (2, 3)] == [10, 12]
 
 

@@ -133,8 +133,8 @@ async def _act(request: HttpRequest, row: Bulk) -> Bulk:
         sheet = await _sheet_of(row, await bulks.transfers_of(row))
         if sheet.doubts and "do" not in request.POST:
             raise Problem("conflict", "Nothing was paid: choose the rows first.")
-        if "do" in request.POST:
-            choice = _choice_in(request.POST, sheet)
+        choice = _choice_in(request.POST, sheet) if {"do", "has_ticks"} & {*request.POST} else sheet.choice
+        if "do" in request.POST or choice != sheet.choice:  # also if Pay was pressed beside an unticked row
             try:
                 return await _draft(request, row.id, row.name, sheet.source, choice)
             except store.StoreError as error:

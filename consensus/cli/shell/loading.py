@@ -13,7 +13,7 @@ from consensus.files.payable import Choice, Decision
 from consensus.files.rows import joined, quote_cell
 
 type Tell = Callable[[str], None]
-type Ask = Callable[[str], Awaitable[str]]
+type Ask = Callable[[str, str], Awaitable[str]]
 
 
 async def read(path: Path, choice: Choice, ask: Ask | None) -> Payments | list[TestSet]:
@@ -34,7 +34,7 @@ async def _answer(decision: Decision, choice: Choice, ask: Ask) -> Choice:
     lines += [
         f"{key:>3}  {each.label}: {each.size:,} row{'s' * (each.size > 1)}" for key, each in offers.items()
     ]
-    answer = await ask("\n".join([*lines, "Pay which? Type their numbers, all, or nothing: "]))
+    answer = await ask("\n".join(lines), "Pay which? Type their numbers, all, or nothing: ")
     keys = set(offers if answer.strip().lower() == "all" else answer.replace(",", " ").split())
     if not keys or not keys <= offers.keys():
         raise ValueError("no rows were chosen, so nothing was paid")

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import TextIO
 
-from prompt_toolkit import PromptSession
+from prompt_toolkit import PromptSession, print_formatted_text
 from prompt_toolkit.completion import CompleteEvent, Completer, Completion, PathCompleter
 from prompt_toolkit.document import Document
 from prompt_toolkit.history import FileHistory, History, InMemoryHistory
@@ -46,7 +46,8 @@ def toolbar(text: str) -> str:
     return "Tab completes, help lists the commands, Ctrl-D ends the shell"
 
 
-async def _ask(question: str) -> str:
+async def _ask(text: str, question: str) -> str:
+    print_formatted_text(text)
     try:
         return await PromptSession[str]().prompt_async(question)
     except KeyboardInterrupt, EOFError:
