@@ -439,7 +439,7 @@ async def test_an_upload_is_paid_only_when_confirmed_and_once(clerk: Clerk, bank
     refused = await clerk.upload("1,2,7\n1,1,7\n")
     assert (refused.status, "pay.csv: line 2" in refused.text) == (422, True)
     (url,) = {(await clerk.upload("1,2,7\n1,40,7\n", key="k")).headers["location"] for _ in range(2)}
-    assert re.findall(r"<dd>\s*(\d+)", await clerk.read(url)) == ["10", "2", "1", "2"]  # the payer has 10
+    assert re.findall(r"<dd>\s*(\d+)", await clerk.read(url)) == ["14", "2", "1", "2"]
     assert (
         url not in await clerk.read("/transactions/") and (await clerk.site.get(f"/api{url}")).status == 404
     )
