@@ -29,8 +29,8 @@ HOLD_MS = 900
 MAP_FILM: ViewportSize = {"width": 900, "height": 460}
 MAP_FRAMES = {"traffic": 1, "groups": 5, "divide": 4, "plan": 4, "move": 12, "result": 4}
 """For each state of the map, the frames of each of its beats."""
-SHORT_MAP_FRAMES = {"traffic": 1, "groups": 1, "divide": 1, "plan": 0, "move": 2, "result": 1}
-"""The same for the end of the README's first film."""
+SHORT_MAP_FRAMES = {"traffic": 1, "groups": 0, "divide": 1, "plan": 0, "move": 2, "result": 1}
+"""The same for the beginning of the README's first film."""
 MAP_BEAT_MS = 1_600
 MOVES_MS = 10_400
 MAP_FRAME_MS = 150
@@ -266,7 +266,7 @@ def main() -> None:
             saved_map = shoot_map(site, folder)
             site.page.context.close()
         short_map = film_map(present(browser, saved_map, folder, FILM), SHORT_MAP_FRAMES)
-        write_film("stage", film_stage(browser, saved_files, folder) + short_map)
+        write_film("stage", short_map + film_stage(browser, saved_files, folder))
         write_film("map", film_map(present(browser, saved_map, folder, MAP_FILM), MAP_FRAMES))
 
 

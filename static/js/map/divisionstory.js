@@ -11,9 +11,9 @@ const refinerOf = ({ method }) => (method.startsWith("forecast") ? "The planner"
 
 const CAPTIONS = {
   contract: (_, { method }) =>
-    `Accounts and their nets form a hypergraph. The planner contracts ${
-      method === WHOLE_GROUPS ? "each group into one vertex" : "it, level by level"
-    }.`,
+    method === WHOLE_GROUPS
+      ? "The planner contracts the hypergraph: each group becomes one vertex. An account in no group stays single."
+      : "The planner contracts the hypergraph, level by level: accounts that share nets become one vertex.",
   place(_, { method }) {
     if (method === WHOLE_GROUPS)
       return "Each group gets a cluster: where most of its accounts are, if there is room. No net inside a group is cut.";

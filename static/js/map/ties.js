@@ -114,7 +114,7 @@ export class TieDrawing {
   /** Many hulls would hide each other, so one cut and one whole net stand for them. Only the traffic has labels. */
   #drawExamples(hulls, alpha) {
     const { paint, scene, box } = this;
-    const isLabelled = scene.state === "traffic";
+    const [isLabelled, labels] = [scene.state === "traffic", []];
     for (const [crosses, alike] of Map.groupBy(hulls, ({ ends }) => isCut(ends, scene.owners))) {
       const pins = this.#drawHull(typical(alike, (dot) => this.marks[dot].seat).ends, {
         alpha,
@@ -124,9 +124,9 @@ export class TieDrawing {
       const label = `a ${crosses ? "cut" : "whole"} net of ${pins.length} accounts`;
       // One label goes below its hull and the other above, so that they seldom meet.
       const { x, y, r } = pins.toSorted((a, b) => a.y - b.y).at(crosses ? -1 : 0);
-      const place = paint.labelBox(label, { x, y, r: crosses ? r + 6 : -r - 6 - 2 * box.unit }, box.unit);
-      if (isLabelled && alpha === 1) paint.label(label, place);
+      labels.push([label, paint.labelBox(label, { x, y, r: crosses ? r + 6 : -r - 6 - 2 * box.unit }, box.unit)]);
     }
+    if (isLabelled && alpha === 1) for (const label of labels) paint.label(...label);
   }
 
   /** Each is drawn once. A few have their weights written on them. */
