@@ -280,6 +280,11 @@ def test_the_offers_divide_all_rows_however_many_values_there_are():
     assert sorted(row for rows in chosen for row in rows) == list(range(54))
 
 
+def test_the_offers_of_a_wide_table_fit_into_a_form():
+    table = table_of(text_with(";".join(["Name"] * 30), "|".join(";".join([str(n)] * 30) for n in range(45))))
+    assert sum(len(column.offers) for column in decide(table, Choice()).columns) < 990
+
+
 def test_the_advice_of_load_works_and_names_what_it_leaves_out(tmp_path):
     file = tmp_path / "pay.csv"
     file.write_text(text_with("Status", "open|open|to do|paid|" + "|".join(f"step {n}" for n in range(9))))

@@ -18,6 +18,8 @@ from consensus.files.where import Where
 
 OFFERED_MAX: Final = 40
 """The most values of a column that the user can tick one by one. The rarer ones share an offer."""
+OFFERS_MAX: Final = 900
+"""The columns of a wide table share so many offers, since Django accepts 1,000 fields in a form."""
 _COPY: Final = "exact copy"
 _CAUSES: Final = ("hidden or struck out", "row of sums", _COPY)
 """The titles of the added columns whose cells say what is wrong with a row."""
@@ -210,7 +212,7 @@ def _examine(titles: list[str], place: int, in_file: Counter[str], cells: dict[i
     counts = Counter(spellings[cell.casefold()] for cell in cells.values())
     if marks.has_currencies(title, in_file):  # the chosen rows may be in one that is rare in the file
         harmless = marks.harmless_values(title, counts) | {cell for cell in in_file if len(counts) == 1}
-    named = counts.most_common(OFFERED_MAX)
+    named = counts.most_common(max(1, min(OFFERED_MAX, OFFERS_MAX // len(titles) - 1)))
     offers = [Offer(value, shown(value), size, value in harmless) for value, size in named]
     if title in _CAUSES:
         offers = [Offer("", "the other rows", counts[""], True)] if counts[""] else []
