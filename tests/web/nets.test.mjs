@@ -72,3 +72,9 @@ test("a plan without steps, and the undoing of one with steps, have no step Divi
   const isDivided = (picture, run) => beatsOf({ picture, run }).some(({ kind }) => kind === "divide");
   assert.ok(!isDivided(PICTURE, RUN) && !isDivided(MULTILEVEL, { ...RUN, origin: "rollback", started: "now" }));
 });
+
+test("a second of the moves without a measured share keeps the one before", () => {
+  const run = { ...RUN, status: "done", step: "over", started: "1970-01-01T00:00:00Z", observed: {} };
+  const content = { picture: { ...PICTURE, cross_shard_pct: 75 }, run, series: [[1, 20, 1, 500], [2, null, 2, 400]] };
+  assert.deepEqual(figuresOf(content, "move", TARGETS, 3e6).share.values, ["20 %"]);
+});

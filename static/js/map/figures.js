@@ -83,7 +83,10 @@ const HEADLINES = {
 /** The measurement of a finished redistribution that was taken last before `time` (µs); null without traffic. */
 function measuredAt({ run, series = [] }, time) {
   const second = (time / 1_000 - Date.parse(run.started)) / 1_000;
-  const [, share = null, , rate = null] = series.findLast(([at]) => at <= second) ?? [];
+  const earlier = series.filter(([at]) => at <= second);
+  const rate = earlier.at(-1)?.[3];
+  // A busy site may have no share for a second. The one before the moves would then be far too high.
+  const share = earlier.findLast(([, measured]) => measured !== null)?.[1];
   // Where nothing was observed after the moves, the series has only ambient transfers.
   return rate && run.observed ? { share, rate } : null;
 }
