@@ -171,7 +171,7 @@ class Busy:
         earlier = tried.contest._replace(is_of_trial=True) if tried and tried.contest else None
         if search_only or self.groups is None:
             found = search()
-            contest = Contest(self, found, BY_COST) if len(found) > 1 else None
+            contest = Contest(self, [each.result() for each in found], BY_COST) if len(found) > 1 else None
             contest = contest or (earlier if found[0].method == FROM_TRIAL else None)
             return self._priced(Placed(self.accounts, found[0], contest, self.slack.aimed), refine)
         found = () if tried and tried.is_grouped else search()

@@ -56,6 +56,10 @@ class Division(NamedTuple):
     def part(self) -> Ints:
         return self.steps[-1].values.astype(np.int64)
 
+    def result(self) -> Division:
+        """Only the last step, since all of a large search take much memory."""
+        return self._replace(steps=self.steps[-1:])
+
     def then(self, kind: Kind, part: Ints | Ids) -> Division:
         return self._replace(steps=(*self.steps, Step(kind, 0, part)))
 

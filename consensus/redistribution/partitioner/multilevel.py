@@ -124,7 +124,9 @@ def multilevel(
         parts.append(part)
         if depth > 0:
             part = part[levels[depth].onto]
-    return Division.by_levels(method, [level.onto for level in levels[1:]], parts)
+    ontos = [level.onto for level in levels[1:]]
+    levels.clear()  # makes room for the steps
+    return Division.by_levels(method, ontos, parts)
 
 
 def _map_to_coarse_level(values: Any, onto: Ids, coarse_size: int) -> Any:
