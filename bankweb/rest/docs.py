@@ -84,8 +84,8 @@ class Docs(APIView):
         reference = Reference(_openapi_document())
         route_id = request.query_params.get("route")
         if route_id is None:
-            context = {"ledger": reference.ledger(), "chapters": reference.chapters()}
-            return Response(context, template_name="api_docs.html")
+            lists = {"ledger": reference.ledger(), "chapters": reference.chapters()}
+            return Response(lists, template_name="api_docs.html")
         if route_id not in reference.routes:
             raise Problem("not_found", f"there is no route of that id; {reverse('api-docs')} lists them")
         context = {"route": reference.describe(route_id), "origin": settings.BANK_SNIPPET_ORIGIN}

@@ -27,9 +27,10 @@ class Connection:
     def __init__(self, site: Site, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader = reader
         self._writer = writer
+        authorization = site.token and f"Authorization: Token {site.token}\r\n"
         # The last header is left open: post() appends the length of each body.
         self._request_headers = (
-            f"Host: {site.host}:{site.port}\r\nAuthorization: Token {site.token}\r\n"
+            f"Host: {site.host}:{site.port}\r\n{authorization}"
             "Content-Type: application/json\r\nContent-Length: "
         )
 
@@ -45,12 +46,22 @@ class Connection:
             f"POST {path} HTTP/1.1\r\n{key_line}{self._request_headers}{len(body)}\r\n\r\n".encode() + body
         )
         head = await self._reader.readuntil(b"\r\n\r\n")
+        status = int(head[9:12])  # the three digits after "HTTP/1.1 "
         for line in head.lower().split(b"\r\n"):
             if line.startswith(CONTENT_LENGTH_PREFIX):
                 length = int(line[len(CONTENT_LENGTH_PREFIX) :])
-                status = int(head[9:12])  # the three digits after "HTTP/1.1 "
                 return status, await self._reader.readexactly(length)
+            if line == b"transfer-encoding: chunked":
+                return status, await self._read_chunks()
         raise HttpError("an answer without Content-Length")
+
+    async def _read_chunks(self) -> bytes:
+        body = b""
+        while size := int(await self._reader.readline(), 16):
+            body += (await self._reader.readexactly(size + 2))[:size]
+        while (await self._reader.readline()).strip():  # trailers
+            pass
+        return body
 
     async def close(self) -> None:
         self._writer.close()

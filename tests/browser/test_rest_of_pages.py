@@ -77,7 +77,7 @@ def test_a_route_is_tried_with_its_body_and_headers(visit: Visit, axe: str) -> N
     page.get_by_role("link", name="All routes").click()
     page.get_by_text("Read balances").click()
     assert problems_by_layout(page, axe) == {}
-    page.get_by_role("link", name="Read an account").click()
+    page.get_by_role("link", name="Read an account").first.click()
     page.locator("[data-in=path]").fill("771")
     assert json.loads(send(page, "200"))["balance"] == 7
     with page.expect_download() as download:
