@@ -110,7 +110,7 @@ class BulkClient(Client):
         self._source = source
         self._on_error = on_error
 
-    def next(self, meant_s: float, legs: tuple[int, int, int, int] | None = None) -> None:
+    def next(self, meant_s: float, legs: tuple[int, ...] | None = None) -> None:
         self.scheduled_s = meant_s
         self._call = asyncio.create_task(self._run(meant_s, self._source()))
 
