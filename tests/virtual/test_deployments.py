@@ -151,7 +151,7 @@ async def test_sealed_nodes_count_as_voters(bank):
     async with bank.admin() as admin:
         sealing = Sealing(bank.topology, admin.call, "A reset")
 
-        async def interrupt():
+        def interrupt(holders):
             raise KeyError
 
         sealing.when_sealed = interrupt
