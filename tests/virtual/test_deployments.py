@@ -286,7 +286,8 @@ async def test_the_supervisor_does_not_dial_the_retired_nodes_that_it_has_stoppe
     await run(retire, path, 1, "--into", 2)
     await until(lambda: lines, every_s=0.1)
     await asyncio.sleep(11)  # the other nodes give up at their next check
-    monkeypatch.setattr(sockets, "connect", dial := Mock(side_effect=ConnectionRefusedError))
-    await asyncio.sleep(10)
+    with monkeypatch.context() as patch:  # undone after the test, it would bring back the virtual network
+        patch.setattr(sockets, "connect", dial := Mock(side_effect=ConnectionRefusedError))
+        await asyncio.sleep(10)
     watching.cancel()
     assert dial.call_args_list == []
