@@ -62,7 +62,10 @@ def test_the_commands_do_what_the_tutorial_says(tmp_path):
             assert '"balance": 998' in typed(read)
             typed(heal)
             until_blocking(lambda: all(node["state"] == "up" for node in cluster()["nodes"]), "healed", 60)
-            assert '"outcome": "committed"' in typed(bill)
+            click = {"traffic": "auto", "dry_run": False, "background": True}
+            path = f"redistributions/{bank.rest('POST', 'redistributions/', click)[1]['id']}/"
+            until_blocking(lambda: bank.rest("GET", path)[1]["status"] == "done", "redistributed", 150)
+            assert '"outcome":"committed"' in typed(bill)
             output = typed(measure)
             assert "times as fast as before" in output, output
             assert output.endswith("conserved: yes, replicas agree: yes\n"), output
