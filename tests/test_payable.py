@@ -57,6 +57,16 @@ def decision(title, cells, *where):
         ("Ccy", "EUR||eur|BRL", 5),
         ("unit", "€|$", 3),
         ("Invoice", "R1|R2|||R1", 6),
+        ("Status", "|Invalid|", 3),
+        ("Status", "|Undone|", 3),
+        ("Status", "approved||approved", 3),
+        ("Curr. Status", "|parked|", 3),
+        ("Curr. Status", "parked|parked", 2),
+        ("Currency mismatch", "|x|", 3),
+        ("Due", "5.00|0.00", 3),
+        ("Issued", "0|1", 3),
+        ("Needs CFO approval", "yes", 2),
+        ("Finance approval", "pending|pending", 2),
     ],
 )
 def test_a_doubt_names_its_column_and_line_and_each_offer_settles_it(title, cells, line):
@@ -82,6 +92,8 @@ def test_a_doubt_names_its_column_and_line_and_each_offer_settles_it(title, cell
         ("Name", "Paid|Unknown"),
         ("Date", "2027-01-04|2027-01-04"),
         ("Paid on", "|"),
+        ("Due", "2027-01-04|4 Feb 2027|"),
+        ("Finance approval", "approved|Approved"),
         ("Status", "pay|to pay|ready to send|open pay|payable"),
         ("Reference", "R1|R2||"),
     ],
@@ -96,6 +108,12 @@ def test_the_safe_offers_keep_every_row_that_is_still_to_pay():
     (doubt,) = decide(table, Choice()).doubts
     safe = [number for number, offer in enumerate(doubt.offers) if offer.is_harmless]
     assert decide(table, ticking(doubt, *safe)).rows == [0, 2, 3, 5]
+
+
+@pytest.mark.parametrize("title", ["Missing receipt", "To be approved", "Waiting on approval"])
+def test_yes_is_not_suggested_under_a_title_that_may_mean_the_opposite(title):
+    (doubt,) = decision(title, "yes|no").doubts
+    assert not any(offer.is_harmless for offer in doubt.offers)
 
 
 def test_a_remark_says_which_rows_are_chosen():

@@ -29,7 +29,7 @@ _TEXT_TITLE: Final = re.compile(
 )
 _FIGURE_TITLE: Final = re.compile(
     rf"(?:{_OWNER}|ref|reference){{0,3}}(?:no|nr|num|number|nummer|invoice)"
-    "|(?:invoice|bill|order|issue|(?:payment)?due)?date|dateofissue|datedue|issued(?:on)?|due(?:on|by)?"
+    "|(?:invoice|bill|order|issue|(?:payment)?due)?date|dateofissue|datedue|issuedon|due(?:on|by)"
 )
 _CURRENCY_TITLE: Final = re.compile(r"currenc|ccy|\bcurr?\b|w.{1,3}hrung|devise|moneda|^asset$")
 _STATUS_TITLE: Final = re.compile(r"statu[st]|stat[eo]\b|estado|\b[eé]tat|zustand|outcome|result\b|block$")
@@ -41,6 +41,7 @@ _FILLER: Final = re.compile(
 
 _PAID: Final = r"paid|settled|bezahlt|pay[^ -~]\S*|pagad[oa]"  # payé, in whatever code page
 _APPROVED: Final = "approv(?:ed?|al)|authori[sz]ed|genehmigt|freigegeben"
+_CONSENT: Final = f"{_APPROVED}|^pay|receipt"
 _NOT: Final = r"(?:not?|never|cannot|\w+n t|(?:noch )?nicht|non|pas)(?: yet| encore)?"
 _STILL_TO_PAY: Final = re.compile(
     rf"(?:(?:(?:to|for|pending|awaiting) (?:pay|send|payment)|(?!no )(?:{_NOT}|to be) (?:{_PAID}|sent"
@@ -74,18 +75,22 @@ def words(text: str) -> str:
 def harmless_values(title: str, counts: Counter[str]) -> set[str]:
     """Those values of a column that cast no doubt on their rows. ``counts`` has all rows of the file."""
     name, filled = words(title), [value for value, _ in counts.most_common() if value]
-    if filled and has_currencies(title, counts):
-        return {value for value in counts if value.upper() in ("", filled[0].upper())}
-    if not filled or _describes_the_payment(title, filled):
+    if not filled:
+        return set(counts)
+    commonest = filled[0].upper()
+    # Beside empty cells, anything but a known currency may be a mark, as under "Currency mismatch".
+    if has_currencies(title, counts) and ("" not in counts or re.fullmatch(CURRENCY, commonest)):
+        return {value for value in counts if value.upper() in ("", commonest)}
+    if _describes_the_payment(title, filled):
         return set(counts)
     texts = {value: words(value) for value in counts}
     distinct = set(texts.values())
     may_be_statuses = names_statuses(title) or is_untitled(title) or name == "state"
     if counts.total() > 1 and len(distinct) == 1 and not may_be_statuses:
         return set() if _says_stop(*distinct) else set(counts)
-    # Beside "approved", it is the approval that may be pending.
-    unclear = "pending" if "approved" in distinct else None
-    to_pay = {value for value, text in texts.items() if _is_still_to_pay(name, text) and text != unclear}
+    # Beside "approved", it is the approval that may be pending or missing.
+    unclear = ("pending", "") if "approved" in distinct else ()
+    to_pay = {value for value, text in texts.items() if _is_still_to_pay(name, text) and text not in unclear}
     # Under a title such as "Complaint", the rows that say "open" may be the ones to leave out.
     return to_pay if may_be_statuses or to_pay == set(counts) else set()
 
@@ -95,6 +100,8 @@ def _describes_the_payment(title: str, filled: Collection[str]) -> bool:
     name = normalise(title.replace("#", "no"))
     if name == "state":  # of an address
         return all(re.fullmatch("[A-Z]{2}", value) for value in filled)
+    if name in ("due", "issued"):  # which may also head amounts, or 0 and 1
+        return all(_DATE.fullmatch(words(value)) for value in filled)
     if _FIGURE_TITLE.fullmatch(name):
         return all(re.search(r"\d|^(?:n a)?$", words(value)) for value in filled)
     return _TEXT_TITLE.fullmatch(name) is not None
@@ -102,25 +109,27 @@ def _describes_the_payment(title: str, filled: Collection[str]) -> bool:
 
 def _is_still_to_pay(name: str, text: str) -> bool:
     if _asks_for_consent(name):
-        return bool(_YES.fullmatch(text) or _DATE.fullmatch(text))
+        is_plain = re.fullmatch(_CONSENT, _point_of(name))  # unlike "Missing receipt" or "To be approved"
+        return bool(_YES.fullmatch(text) or _DATE.fullmatch(text)) if is_plain else text == "approved"
     if _asks_to_stop(name) and (not text or _NO.fullmatch(text)):
         return True
-    if (_asks_to_stop(name) or _STOP.search(name)) and not re.search(
-        _PAID, name
-    ):  # an open dispute is no open invoice
-        return False
+    if (_asks_to_stop(name) or _STOP.search(name)) and not re.search(_PAID, name):
+        return False  # an open dispute is no open invoice
     # Under any other title, such as "Checked by", an empty cell may be the one that says to wait.
     return bool(_STILL_TO_PAY.fullmatch(text) if text else _STATUS_TITLE.search(name))
 
 
 def _asks_for_consent(name: str) -> bool:
-    point = _FILLER.sub("", name).strip()
-    return bool(re.search(f"(?:{_APPROVED}|^pay|receipt)$", point)) and not _STOP.search(name)
+    return bool(re.search(f"(?:{_CONSENT})$", _point_of(name))) and not _STOP.search(name)
 
 
 def _asks_to_stop(name: str) -> bool:
     """Whether "yes" under this title means not to pay the row: true of "Paid?", but not of "Paid leave"."""
-    return bool(_STOP.fullmatch(name) or _STOP.fullmatch(_FILLER.sub("", name).strip()))
+    return bool(_STOP.fullmatch(name) or _STOP.fullmatch(_point_of(name)))
+
+
+def _point_of(name: str) -> str:
+    return _FILLER.sub("", name).strip()
 
 
 def _says_stop(text: str) -> bool:
@@ -142,13 +151,12 @@ def names_statuses(title: str) -> bool:
 
 
 def is_untitled(title: str) -> bool:
-    return (
-        re.fullmatch(r"|(?:unnamed|column) ?\d+", words(title)) is not None
-    )  # as pandas and Excel fill one in
+    """Whether the title is empty, or one that pandas or Excel has filled in."""
+    return re.fullmatch(r"|(?:unnamed|column) ?\d+", words(title)) is not None
 
 
 def has_currencies(title: str, values: Collection[str]) -> bool:
-    if _CURRENCY_TITLE.search(words(title)):
+    if _CURRENCY_TITLE.search(words(title)) and not names_statuses(title):  # unlike "Curr. status"
         return not any(map(_says_stop, map(words, values)))
     return bool(values) and all(re.fullmatch(CURRENCY, value) for value in values)
 

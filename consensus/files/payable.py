@@ -200,7 +200,8 @@ def _harmless_values(title: str, place: int, counts: Counter[str]) -> set[str]:
     if title in _CAUSES:
         return {""}
     is_row_number = place == 0 and marks.is_untitled(title) and all(map(str.isdecimal, counts))
-    is_own = marks.is_only_own(title, counts) and set(counts) - {""} != {"invalid"}  # which anybody may write
+    spelled = {cell for cell in counts if cell.islower()} - {"invalid"}  # which anybody may write
+    is_own = marks.is_only_own(title, counts) and bool(spelled)
     is_exempt = is_own or (is_row_number and len(counts) == counts.total())
     return set(counts) if is_exempt else marks.harmless_values(title, counts)
 
@@ -211,7 +212,7 @@ def _examine(titles: list[str], place: int, in_file: Counter[str], cells: dict[i
     spellings = {cell.casefold(): cell for cell in reversed(cells.values())}
     counts = Counter(spellings[cell.casefold()] for cell in cells.values())
     if marks.has_currencies(title, in_file):  # the chosen rows may be in one that is rare in the file
-        harmless = marks.harmless_values(title, counts) | {cell for cell in in_file if len(counts) == 1}
+        harmless = marks.harmless_values(title, counts)
     named = counts.most_common(max(1, min(OFFERED_MAX, OFFERS_MAX // len(titles) - 1)))
     offers = [Offer(value, shown(value), size, value in harmless) for value, size in named]
     if title in _CAUSES:
