@@ -97,7 +97,7 @@ def test_a_plan_gains_what_the_planted_placement_gains_and_then_rests(planner, n
 @pytest.mark.parametrize("planner", PLANNERS)
 def test_a_plan_is_made_if_nearly_all_nets_stay_cut_but_touch_fewer_clusters(planner):
     load = Load(["anybody"] * 4 + ["member"] * 5)
-    blocks, later = after(RANGES, plan(planner, load.draw(4 * ACCOUNTS), RANGES)["moves"]), load.draw()
+    blocks, later = after(RANGES, plan(planner, load.draw(), RANGES)["moves"]), load.draw()
     assert later.km1(blocks).mean() < later.km1(load.planted).mean() + 0.05 < later.km1(RANGES).mean() - 0.2
 
 
