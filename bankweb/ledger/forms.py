@@ -32,10 +32,25 @@ def _key_field(*, required: bool) -> forms.RegexField:
     )
 
 
+class DigitsField(forms.IntegerField):
+    """A whole number, exactly as it was typed.
+
+    A browser's field for numbers drops the comma of ``12,50``, and Django reads ``1.000`` as 1.
+    """
+
+    widget = forms.TextInput({"class": "digits", "inputmode": "numeric", "autocomplete": "off"})
+
+    def to_python(self, value: Any) -> int | None:
+        if (text := str(value or "").strip()) and not text.isdecimal():
+            raise forms.ValidationError("Enter a whole number, with digits only.")
+        number: int | None = super().to_python(value)
+        return number
+
+
 class TransferForm(forms.Form):
-    sender = forms.IntegerField(label="From account", min_value=1)
-    receiver = forms.IntegerField(label="To account", min_value=1)
-    amount = forms.IntegerField(min_value=1, max_value=AMOUNT_MAX)
+    sender = DigitsField(label="From account", min_value=1)
+    receiver = DigitsField(label="To account", min_value=1)
+    amount = DigitsField(min_value=1, max_value=AMOUNT_MAX)
     key = _key_field(required=False)
     owner = forms.CharField(required=False, widget=forms.HiddenInput)
     """The user for whom the form was made. Under any other, its key would be new, and pay again."""
@@ -48,8 +63,7 @@ class TransferForm(forms.Form):
         for name, value in (("sender", sender), ("receiver", last_account), ("amount", 1)):
             # A transfer that somebody began is never completed with a suggestion.
             self.fields[name].initial = None if "initial" in kwargs else value
-            widget = self.fields[name].widget
-            widget.attrs |= {"inputmode": "numeric", "autocomplete": "off", "aria-label": self[name].label}
+            self.fields[name].widget.attrs["aria-label"] = self[name].label
 
     def clean(self) -> dict[str, Any]:
         values = super().clean() or self.cleaned_data
@@ -74,7 +88,7 @@ class TransferForm(forms.Form):
 
 
 class OpeningForm(forms.Form):
-    count = forms.IntegerField(label="How many", min_value=1, max_value=OPENING_MAX, initial=1)
+    count = DigitsField(label="How many", min_value=1, max_value=OPENING_MAX, initial=1)
     key = _key_field(required=True)
 
 
@@ -96,7 +110,7 @@ class FilterForm(forms.Form):
         ],
         required=False,
     )
-    account = forms.IntegerField(min_value=1, max_value=10**9, required=False)
+    account = DigitsField(min_value=1, max_value=10**9, required=False)
     """Lets a link filter by account.
 
     The form has no input for it, and shows the value in the search field ``q``.

@@ -92,7 +92,7 @@ class Decision(NamedTuple):
         if 0 < len(harmless) <= LISTED_MAX:
             options = " ".join(where_option.format(repr(each.text(self.titles))) for each in harmless)
             rest = joined([offer.label for offer in first.offers if not offer.is_harmless])
-            advice = f"add {options} to pay only the others (left out: {rest})"
+            advice = f"add {options} to pay only those rows (left out: {rest})"
         whole = copies_option if first.title == _COPY else all_option
         return TableError(f"{joined(causes, '; ')}; {advice}, or pay all rows with {whole}", first.line)
 

@@ -9,7 +9,7 @@ from playwright.sync_api import Page, expect
 def fill_transfer_form(page: Page, sender: str, receiver: str, amount: str = "1") -> None:
     page.get_by_label("From account").fill(sender)
     page.get_by_label("To account").fill(receiver)
-    page.get_by_role("spinbutton", name="Amount").fill(amount)
+    page.get_by_role("textbox", name="Amount").fill(amount)
 
 
 def start_transfer(page: Page, sender: str, receiver: str, amount: str = "1") -> None:

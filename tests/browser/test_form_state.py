@@ -50,7 +50,7 @@ def test_a_transfer_that_an_ended_session_has_stopped_comes_back_whole(visit, am
     page, sender = visitor.open_live_page(), str(int(receiver) - 1)
     pay(page, sender, receiver)
     if amount != "2":
-        page.get_by_role("spinbutton", name="Amount").fill(amount)
+        page.get_by_role("textbox", name="Amount").fill(amount)
     visitor.context.clear_cookies(name=re.compile("session"))
     send_button(page).click()
     sign_in(visitor, page)

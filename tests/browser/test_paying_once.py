@@ -103,7 +103,7 @@ def test_two_quick_taps_and_a_held_enter_pay_once_each(visit: Visit) -> None:
     back_to_live(page)
     assert payments_to(page, receiver) == 1
 
-    amount = page.get_by_role("spinbutton", name="Amount")
+    amount = page.get_by_role("textbox", name="Amount")
     amount.fill("2")
     page.keyboard.down("Enter")
     back_to_live(page)

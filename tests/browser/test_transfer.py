@@ -36,11 +36,26 @@ def test_form_shows_a_validation_error_a_commit_and_an_abort(visit: Visit) -> No
     expect(result).to_be_in_viewport()
 
 
+def test_an_amount_with_a_separator_or_a_letter_is_refused_as_it_was_typed(visit: Visit) -> None:
+    visitor = visit()
+    page = visitor.open_live_page()
+    amount = page.get_by_role("textbox", name="Amount")
+    for typed in ("2,0", "1.000", "1O"):
+        fill_transfer_form(page, "211", "212", "")
+        amount.press_sequentially(typed)
+        with page.expect_response("**/transactions/") as answer:
+            amount.press("Enter")
+        assert answer.value.status == 422
+        expect(page.locator(".errors").first).to_contain_text("digits")
+        expect(amount).to_have_value(typed)
+    visitor.page_problems[:] = [fault for fault in visitor.page_problems if "422" not in fault]
+
+
 def test_enter_submits_and_the_list_can_be_filtered(visit: Visit) -> None:
     page = visit().open_live_page()
     fill_transfer_form(page, "201", "202", "2")
     with page.expect_response("**/transactions/"):
-        page.get_by_role("spinbutton", name="Amount").press("Enter")
+        page.get_by_role("textbox", name="Amount").press("Enter")
     page.goto("/transactions/")
     rows = page.locator(".transactions tbody tr")
     expect(rows.first).to_contain_text("201")
