@@ -20,11 +20,11 @@ HIDDEN_COMMANDS: Final = frozenset({"runbank", "runserver", "runsite"})
 """Commands not listed in the help: the first two appear as ``run``, and ``runsite`` is internal."""
 HELP_WORDS: Final = ("--help", "-h", "help")
 HELP_GROUPS: Final = {
-    "Start with these": (RUN, "status", "user", "bankshell", "testset", "scenario", "bench"),
+    "Start with these": (RUN, "bankshell", "testset", "scenario", "bench"),
     "Teach and mark": ("report", "mark", "judge", "maelstrom"),
     "Check for faults": ("verify", "simulate", "check-history"),
     "Place accounts": ("redistribute", "partition", "retire"),
-    "Keep the data": ("backup", "restore", "unseal", "history"),
+    "Operate a bank": ("status", "user", "backup", "restore", "unseal", "history"),
     "Set up several hosts": ("topology", "certificates", "secret", "units", "node", "init", "site"),
     "Operate several hosts": ("rollout", "replace", "grow"),
 }

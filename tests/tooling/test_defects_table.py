@@ -20,7 +20,7 @@ ROWS = {
     )
 }
 """(tests, mutations) by defect number. Each test or mutation is written as ``path::function``."""
-DEFECT_COUNT = 71
+DEFECT_COUNT = 72
 
 SITE_MUTATIONS_PREFIX = "consensus.sandbox.boards."
 """Mutations that the site also offers are defined in this package, and the tests import them."""

@@ -16,7 +16,8 @@ const NOT_LET_IN = new Set([401, 403]);
 
 const form = () => find("#transfer-form");
 const field = (name) => form().elements[name];
-const queryOf = (names, valueOf) => String(new URLSearchParams(names.filter(valueOf).map((name) => [name, valueOf(name)])));
+const queryOf = (names, valueOf) =>
+  String(new URLSearchParams(names.filter(valueOf).map((name) => [name, valueOf(name)])));
 const present = () => queryOf([...ENTRIES, "key"], (name) => field(name).value);
 const linked = () => queryOf(ENTRIES, (name) => new URLSearchParams(location.search).get(name));
 /** Keys belong to a user, and banks under different prefixes of one host share the storage. */
@@ -50,7 +51,8 @@ function restore(stored) {
   for (const name of hasOtherEntries ? ["key"] : [...ENTRIES, "key"]) field(name).value = values.get(name) ?? "";
   update(hasOtherEntries ? { open: stored.open } : stored);
   if (state.open) showUnanswered();
-  if (wasInterrupted() && state.isUnsent && state.fields === stored.fields && state.fields !== state.open) toast(RESTORED);
+  if (wasInterrupted() && state.isUnsent && state.fields === stored.fields && state.fields !== state.open)
+    toast(RESTORED);
 }
 
 export function startTransferForm(store) {
@@ -69,7 +71,10 @@ export function startTransferForm(store) {
     dropRefusal();
     for (const remark of findAll(".toast-warning[data-toast=lasting]")) remark.remove();
   });
-  on("htmx:before:response", ({ ctx }) => NOT_LET_IN.has(ctx.response.status) && update({ open: earlierOpen, isUnsent: true }));
+  on(
+    "htmx:before:response",
+    ({ ctx }) => NOT_LET_IN.has(ctx.response.status) && update({ open: earlierOpen, isUnsent: true }),
+  );
   on("htmx:error", showUnanswered);
   on("htmx:response:error", ({ ctx }) => ctx.response.status >= 500 && showUnanswered());
   find("#transfer").addEventListener("refreshed", () => {
