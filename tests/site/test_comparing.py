@@ -1,5 +1,6 @@
 """Comparing benchmark runs: each run has a distinct title, and parameters appear under readable labels."""
 
+import datetime
 import re
 from types import SimpleNamespace
 from typing import Any
@@ -338,3 +339,28 @@ def test_a_comparison_has_the_size_of_every_cluster() -> None:
 
     rows = dict(setting_rows([run_on(3, 5, 5), run_on(5, 5, 7), run_on(3, 3, 3)]))
     assert rows[LABELS["nodes"]] == ["3, 5, 5", "5, 5, 7", "3"]
+
+
+@pytest.mark.long
+def test_communities_of_an_earlier_release_are_not_said_to_have_had_bills(transactional_db: None) -> None:
+    from django.db import connection
+    from django.db.migrations.executor import MigrationExecutor
+
+    from bankweb.benchmarks.comparison import unasked
+    from bankweb.benchmarks.models import Benchmark
+    from bankweb.benchmarks.plan import preview_run
+
+    communities, others = {"preset": "communities"}, [{}, {"preset": "communities", "bulk": 100}]
+    MigrationExecutor(connection).migrate([("benchmarks", "0003_refusals_and_across")])
+    try:
+        for parameters in (communities, *others):
+            Benchmark.objects.create(parameters=parameters, created=datetime.datetime.now(datetime.UTC))
+    finally:
+        executor = MigrationExecutor(connection)
+        executor.migrate(executor.loader.graph.leaf_nodes())
+    stored, *unchanged = Benchmark.objects.order_by("pk").values_list("parameters", flat=True)
+    assert (
+        preview_run(stored)[0] == preview_run({**communities, "bills": 0})[0] != preview_run(communities)[0]
+    )
+    assert unasked([{"id": 2, "parameters": communities}, {"id": 1, "parameters": stored}]) == [2]
+    assert unchanged == others
