@@ -181,7 +181,7 @@ async def batches(row: Redistribution, after: int = 0) -> schemas.MoveBatches:
 
 async def account(number: AccountId, limit: int = PARTNERS_MAX) -> schemas.AccountPartners:
     """An account's most frequent recent partners. Raises a Problem (404) if there is no such account."""
-    from consensus.redistribution.nets import heaviest  # it needs NumPy
+    from consensus.redistribution.picture import heaviest  # it needs NumPy
 
     traffic = gatherer()
     placement = traffic.placement

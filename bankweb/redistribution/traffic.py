@@ -299,9 +299,7 @@ class Gatherer(Listener):
         return await asyncio.to_thread(self.traffic.since, at_ms, span_s)
 
     async def recent_transactions_of(self, account: AccountId) -> Sample:
-        from consensus.redistribution.nets import around  # it needs NumPy
-
-        return await asyncio.to_thread(around, await self.recent_transactions(), account)
+        return await asyncio.to_thread((await self.recent_transactions()).around, account - 1)
 
     async def recent_access_counts(self) -> Ints:
         """An array with the number of accesses to each account in the last :data:`RECENT_S` seconds."""

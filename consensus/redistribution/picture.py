@@ -12,8 +12,8 @@ from typing import Any, Final, Literal, TypedDict
 
 import numpy as np
 
-from consensus.redistribution.nets import Net, heaviest, touching
 from consensus.redistribution.partitioner.groups import connected_groups, find_groups
+from consensus.redistribution.partitioner.nets import Nets
 from consensus.redistribution.partitioner.request import SETTLED_PCT, coverage
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample, resized
 
@@ -45,6 +45,16 @@ NO_GROUPS: Final = "no_groups"
 HUBS: Final = "hubs"
 TOGETHER: Final = "together"
 SCATTERED: Final = "scattered"
+
+
+class Net(TypedDict):
+    accounts: list[int]
+    transactions: int
+
+
+def heaviest(sample: Sample, most: int) -> list[Net]:
+    nets = Nets.of(sample).contracted(np.arange(1, sample.vertices + 1))  # ids count from 1
+    return [{"accounts": accounts, "transactions": weight} for weight, accounts in nets.heaviest(most)]
 
 
 class PictureMembers(TypedDict):
@@ -119,13 +129,13 @@ def verdict_of(sample: Sample, blocks: Ids, grouping: Grouping) -> Verdict:
         return TOO_LITTLE
     if not grouping.has_groups and sample.cross_shard_pct(blocks) >= SETTLED_PCT:
         return HUBS if grouping.has_hubs else NO_GROUPS
-    # A plan can save the transactions that cross clusters although they stay inside a group.
-    is_curable = sample.crosses(blocks) & _is_inside(sample, grouping.groups)
+    # A plan gains on a transaction that has two accounts of one group in different clusters.
+    nets, groups, clusters = Nets.of(sample), grouping.groups[sample.accounts], blocks[sample.accounts]
+    is_curable = np.zeros(sample.count, dtype=np.bool_)
+    for ones, others in nets.pairings(np.flatnonzero(groups >= 0)):
+        is_torn = (groups[ones] == groups[others]) & (clusters[ones] != clusters[others])
+        is_curable[nets.net_of[ones[is_torn]]] = True
     return SCATTERED if is_curable.mean() > 0.05 else TOGETHER
-
-
-def _is_inside(sample: Sample, groups: Ints) -> Any:
-    return ~sample.crosses(groups) & (groups[sample.accounts[sample.start[:-1]]] >= 0)
 
 
 class Picture:
@@ -167,6 +177,7 @@ class Picture:
         if moves:
             targets[[move[0] - 1 for move in moves]] = [move[2] for move in moves]
         busiest = np.argsort(-self._uses, kind="stable")[:RUN] + 1
+        is_inside = ~sample.crosses(self.groups) & ~sample.touches(self.groups < 0)
         return {
             "accounts": sample.vertices,
             "clusters": self._clusters.tolist(),
@@ -184,9 +195,7 @@ class Picture:
             "lens": self._lens(owners, targets),
             "cut_nets": heaviest(sample.select(sample.crosses(targets)), CUT_NETS_MAX),
             "group_count": int(self.groups.max()) + 1,
-            "inside_pct": round(100 * float(_is_inside(sample, self.groups).mean()), 1)
-            if has_groups
-            else None,
+            "inside_pct": round(100 * float(is_inside.mean()), 1) if has_groups else None,
             "transactions": self._transactions,
             "cross_shard_pct": round(sample.cross_shard_pct(self._blocks), 2) if sample.count else None,
             "verdict": self.verdict,
@@ -232,8 +241,7 @@ class Picture:
 
         oddness = np.abs(sizes[fitting] - np.median(sizes[fitting]))
         best = fitting[np.lexsort((oddness, ~is_split(owners), is_split(targets)))[0]]
-        inside = touching(self._sample, groups == best)
-        return heaviest(inside.select(~inside.crosses(groups)), TIES_MAX)
+        return heaviest(self._sample.select(~self._sample.touches(groups != best)), TIES_MAX)
 
 
 def _choose_dots(uses: Ints, groups: Ints) -> tuple[Ints, int, int]:

@@ -13,8 +13,7 @@ UNSEEN_MAX_PCT: Final = 10.0
 
 
 def _unseen_pct(older: Sample, newest: Sample) -> float:
-    is_unseen = older.uses()[newest.accounts] == 0
-    return round(100 * float(np.logical_or.reduceat(is_unseen, newest.start[:-1]).mean()), 2)
+    return round(100 * float(newest.touches(older.uses() == 0).mean()), 2)
 
 
 def has_drifted(sample: Sample, blocks: Ids) -> bool:

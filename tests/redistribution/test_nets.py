@@ -1,14 +1,20 @@
 """Transactions of three or more accounts: the planners measure km1 on them, whoever pays."""
 
+import tracemalloc
+
 import numpy as np
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from consensus.redistribution.fill_drain import drained, filled
+from consensus.redistribution.partitioner import plan_document
 from consensus.redistribution.partitioner.groups import find_groups, ties_of
+from consensus.redistribution.partitioner.move_list import explained
 from consensus.redistribution.partitioner.nets import Gains, Nets
+from consensus.redistribution.partitioner.planner import plan_of
 from consensus.redistribution.partitioner.traffic import Sample
+from consensus.redistribution.picture import grouping_of, verdict_of
 from tests.redistribution.planted import PLANNERS, after, plan
 
 ACCOUNTS, GROUP = 1_500, 10
@@ -126,3 +132,35 @@ def test_a_fill_and_a_drain_keep_the_groups_whole_that_a_firm_pays():
     ):
         assert (blocks != load.planted).mean() > 0.2
         assert (blocks[load.groups] == blocks[load.groups[:, :1]]).all()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", LOADS)
+def test_the_map_sees_scattered_groups_although_their_nets_reach_outside(name):
+    load = Load(LOADS[name])
+    sample = load.draw()
+    grouping = grouping_of(sample)
+    verdicts = [verdict_of(sample, blocks, grouping) for blocks in (RANGES, load.planted)]
+    assert verdicts == ["scattered", "together"]
+
+
+@pytest.mark.long
+def test_the_partners_of_large_nets_are_counted_without_holding_all_their_pairs(monkeypatch):
+    monkeypatch.setattr(plan_document, "PAIRS_AT_ONCE", 20_000)
+    rng = np.random.default_rng(0)
+    sample = Sample.of(100, (rng.permutation(100)[:16] + 1 for _ in range(3_000)))
+    current, target, order = np.zeros(100, dtype=np.int32), np.ones(100, dtype=np.int32), rng.permutation(100)
+    made = plan_of(sample, current, explained(sample, current, target, order), 2)
+    tracemalloc.start()
+    try:
+        listed, (_, peak) = (
+            plan_document.partners(sample, current, target, made),
+            tracemalloc.get_traced_memory(),
+        )
+    finally:
+        tracemalloc.stop()
+    assert peak < 8 * sample.count * 16 * 15
+    for turn, (account, rows) in enumerate(zip(order, listed, strict=True)):
+        assert (
+            rows == [[*pair, pair[0] in order[:turn]] for pair in sample.partners(account, len(rows))] != []
+        )

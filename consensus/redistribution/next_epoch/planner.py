@@ -299,12 +299,11 @@ class _Trial(NamedTuple):
             target = np.where(is_seen, target, UNPLACED).astype(np.int32)
             load = np.bincount(target[past[-1].accounts], minlength=options.k)
             target, _ = open_newcomers(held_out, target, load.tolist())
-        has_unseen = held_out.crosses(is_seen) | ~is_seen[held_out.accounts[held_out.start[:-1]]]
         blocks, blocks_unmoved = target[held_out.accounts], owners[held_out.accounts]
         return cls(
             held_out.km1(target),
             held_out.km1(owners),
-            has_unseen,
+            held_out.touches(~is_seen),
             np.bincount(blocks, minlength=options.k),
             np.bincount(blocks_unmoved, minlength=options.k),
             int(np.count_nonzero(blocks != blocks_unmoved)),

@@ -33,5 +33,4 @@ def explained(sample: Sample, current: Ids, target: Ids, order: Ints) -> Ints:
 
 def nets_of(sample: Sample, accounts: Ints) -> Nets:
     """The nets of ``sample`` that have one of ``accounts``."""
-    has_one = np.logical_or.reduceat(np.isin(sample.accounts, accounts), sample.start[:-1])
-    return Nets.of(sample.select(has_one)).contracted(np.arange(sample.vertices))
+    return Nets.of(sample.around(accounts)).contracted(np.arange(sample.vertices))

@@ -76,8 +76,8 @@ class Nets:
         return self.contracted(onto)
 
     def heaviest(self, most: int | None = None) -> list[tuple[int, list[int]]]:
-        """The weight and the pins of the heaviest nets, in order."""
-        order = np.argsort(-self.weights, kind="stable")[:most]
+        """The weight and the pins of the heaviest nets. Among equals, the larger come first."""
+        order = np.lexsort((-self.sizes, -self.weights))[:most]
         return [(int(self.weights[e]), self.pins[self.start[e] : self.start[e + 1]].tolist()) for e in order]
 
     def pairings(self, places: Ints | None = None) -> Iterator[tuple[Ints, Ints]]:

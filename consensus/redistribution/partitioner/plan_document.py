@@ -17,12 +17,13 @@ from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
 
 VERTICES_SHOWN: Final = 1_000
 NETS_SHOWN: Final = 1_500
-"""The most nets that the site draws for a plan (:func:`snapshot`). ``VERTICES_SHOWN`` limits the vertices."""
 CURVE_POINTS: Final = 120
 """The number of points at which :func:`cost_curve` measures a plan."""
 EXPLAINED_MAX: Final = 10_000
 """The number of moves for which :func:`partners` lists trading partners."""
 PARTNERS_SHOWN: Final = 6
+PAIRS_AT_ONCE: Final = 2_000_000
+"""Limits the memory of :func:`partners`, for which a net of 16 accounts is 240 pairs."""
 
 
 def document(request: Request, made: Plan) -> dict[str, Any]:
@@ -146,20 +147,22 @@ def partners(seen: Sample, current: Ids, target: Ids, made: Plan) -> list[list[l
     movers = np.array([move.account for move in made.moves[:EXPLAINED_MAX]], dtype=np.intp)
     nets, turn_of = nets_of(seen, movers), np.full(seen.vertices, len(movers))
     turn_of[movers] = np.arange(len(movers))
-    places, others = np.concatenate([np.zeros((2, 0), dtype=np.intp), *nets.pairings()], axis=1)
-    keys, pair = np.unique(
-        turn_of[nets.pins[places]] * seen.vertices + nets.pins[others], return_inverse=True
-    )
-    shared = np.bincount(pair, nets.weights[nets.net_of[places]]).astype(np.int64)
-    turn, partner = np.divmod(keys, seen.vertices)
-    block = np.where(turn_of[partner] < turn, target[partner], current[partner])
-    rows = np.column_stack((partner, shared, block))[np.lexsort((-shared, turn))]
-    starts = np.searchsorted(turn, np.arange(len(movers) + 1)).tolist()
-    return [rows[start:end][:PARTNERS_SHOWN].tolist() for start, end in pairwise(starts)]
+    turns, listed = turn_of[nets.pins], []
+    for some in np.array_split(np.arange(len(movers)), 1 + nets.sizes @ (nets.sizes - 1) // PAIRS_AT_ONCE):
+        pairings = nets.pairings(np.flatnonzero(np.isin(turns, some)))
+        places, others = np.concatenate([np.zeros((2, 0), dtype=np.intp), *pairings], axis=1)
+        keys, pair = np.unique(turns[places] * seen.vertices + nets.pins[others], return_inverse=True)
+        shared = np.bincount(pair, nets.weights[nets.net_of[places]]).astype(np.int64)
+        turn, partner = np.divmod(keys, seen.vertices)
+        block = np.where(turn_of[partner] < turn, target[partner], current[partner])
+        rows = np.column_stack((partner, shared, block))[np.lexsort((-shared, turn))]
+        starts = [*np.searchsorted(turn, some).tolist(), len(rows)]
+        listed += [rows[start:end][:PARTNERS_SHOWN].tolist() for start, end in pairwise(starts)]
+    return listed
 
 
 def snapshot(seen: Sample, current: Ids, made: Plan) -> dict[str, Any]:
-    """Select the part of the window ``seen`` that the site draws for the plan ``made``.
+    """Select a part of the window ``seen``, with which a user of REST can draw the plan ``made``.
 
     Accounts that move are selected first, then the busiest of the other accounts. The result has these keys:
 

@@ -136,6 +136,14 @@ class Sample:
         blocks, starts = part[self.accounts], self.start[:-1]
         return np.not_equal(np.minimum.reduceat(blocks, starts), np.maximum.reduceat(blocks, starts))
 
+    def touches(self, is_wanted: npt.NDArray[np.bool_]) -> npt.NDArray[np.bool_]:
+        """Whether each transaction has a vertex that ``is_wanted`` flags."""
+        return np.logical_or.reduceat(is_wanted[self.accounts], self.start[:-1])
+
+    def around(self, vertices: npt.ArrayLike) -> Sample:
+        """The transactions that have one of ``vertices``."""
+        return self.select(self.touches(np.isin(np.arange(self.vertices), vertices)))
+
     def cross_shard_pct(self, part: Ids) -> float:
         return float(100.0 * self.crosses(part).mean()) if self.count else 0.0
 
@@ -160,11 +168,8 @@ class Sample:
 
         The list has at most ``most`` items.
         """
-        transaction_of = np.repeat(np.arange(self.count), np.diff(self.start))
-        account_transactions = transaction_of[self.accounts == account]
-        is_in_account_transaction = np.isin(transaction_of, account_transactions)
-        partner_occurrences = self.accounts[is_in_account_transaction & (self.accounts != account)]
-        counts = np.bincount(partner_occurrences, minlength=self.vertices)
+        counts = self.around(account).uses()
+        counts[account] = 0
         top_partners = np.argsort(-counts, kind="stable")[:most]
         return [(int(partner), int(counts[partner])) for partner in top_partners if counts[partner]]
 
