@@ -78,3 +78,12 @@ test("a second of the moves without a measured share keeps the one before", () =
   const content = { picture: { ...PICTURE, cross_shard_pct: 75 }, run, series: [[1, 20, 1, 500], [2, null, 2, 400]] };
   assert.deepEqual(figuresOf(content, "move", TARGETS, 3e6).share.values, ["20 %"]);
 });
+
+test("the forecast's planner is not called FM, whichever of its methods has won", () => {
+  const refining = (...methods) => {
+    const division = { ...MULTILEVEL.division, method: methods[0], candidates: methods.map((method) => ({ method })) };
+    return beatsOf({ picture: { ...PICTURE, division }, run: RUN }).find(({ frame }) => frame?.kind === "refine").caption;
+  };
+  assert.match(refining("whole groups", "multilevel"), /FM/);
+  for (const winner of ["whole groups", "flat"]) assert.doesNotMatch(refining(winner, "forecast + FM"), /FM/);
+});

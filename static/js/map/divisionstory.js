@@ -7,16 +7,17 @@ const WHOLE_GROUPS = "whole groups";
 const precisely = (share) => `${share.toFixed(1)} %`;
 
 /** The forecast's planner moves many accounts in each round, so it is not FM. */
-const refinerOf = ({ method }) => (method.startsWith("forecast") ? "The planner" : "FM");
+const refinerOf = (division) =>
+  [division, ...division.candidates].some(({ method }) => method.startsWith("forecast")) ? "The planner" : "FM";
 
 const CAPTIONS = {
   contract: (_, { method }) =>
     method === WHOLE_GROUPS
-      ? "The planner contracts the hypergraph: each group becomes one vertex. An account in no group stays single."
+      ? "The planner contracts the hypergraph: the movable accounts of each group become one vertex."
       : "The planner contracts the hypergraph, level by level: accounts that share nets become one vertex.",
   place(_, { method }) {
     if (method === WHOLE_GROUPS)
-      return "Each group gets a cluster: where most of its accounts are, if there is room. No net inside a group is cut.";
+      return "Each group gets a cluster: where most of its accounts are, if there is room. No net inside a vertex is cut.";
     if (method === "v-cycle") return "The vertices start in the clusters that an earlier multilevel search gave them.";
     if (method === "trial + FM") return "The accounts start in the clusters that the planner's trial gave them.";
     return "This small hypergraph is divided among the clusters, so that few nets are cut.";
