@@ -19,7 +19,7 @@ export async function drawWhy(picture) {
   show(root, nets.length > 0);
   const which = nets.length < told.nets.length ? "the heaviest " : "";
   for (const [index, figure] of nets.length > 0 ? findAll("figure", root).entries() : []) {
-    const [frame, caption] = figure.children;
+    const [frame, caption] = ["ring", "tally"].map((part) => find(`[data-part=${part}]`, figure));
     const owners = [picture.owners, picture.targets][index];
     frame.replaceChildren();
     const [paint, r] = [new Paint(frame), frame.clientWidth / 2];
