@@ -175,8 +175,10 @@ def _unformed_cluster(file: Topology, sealing: Sealing, answers: Answers) -> Clu
 
 async def _take_next_step(file: Topology, cluster: Cluster, sealing: Sealing, answers: Answers) -> str:
     """Take the next step of adding ``cluster``. Returns what must be awaited afterwards, in words."""
-    registrar, number = sealing.topology.registrar, seals.number_to_join(answers.values())
+    registrar = sealing.topology.registrar
     sealing.require_quorums(answers, [registrar, cluster])
+    # ``unseal`` asks only the nodes that the bank lists.
+    number = seals.number_to_join([answers[node] for node in sealing.topology.nodes if node in answers])
     if number is None:
         raise FormationError(
             f"a reset or a restore has sealed nodes; if it has ended, run `{project.command('unseal')}` first"
@@ -186,10 +188,9 @@ async def _take_next_step(file: Topology, cluster: Cluster, sealing: Sealing, an
             return f"a majority of cluster {registrar.id} to store it"
         await sealing.send("begin", {node: {"id": cluster.enrolled_by} for node in cluster.members})
         return "its nodes to begin"
-    if with_data := [node for node in cluster.members if answers[node].incarnation]:
-        raise FormationError(
-            f"the bank does not list cluster {cluster.id}; empty {numbered('node', with_data)}"
-        )
+    sealed = {node for node, answer in answers.items() if not all(seal.joins for seal in answer.seals)}
+    if used := [node for node in cluster.members if answers[node].incarnation or node in sealed]:
+        raise FormationError(f"the bank does not list cluster {cluster.id}; empty {numbered('node', used)}")
     _require_same_file(file, [cluster], answers)
     for seal in answers[cluster.first_leader].seals:
         enrolled = replace(cluster.shared, enrolled_by=seal.id)

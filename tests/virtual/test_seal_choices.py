@@ -184,9 +184,7 @@ async def test_a_replaced_host_that_had_accepted_revives_no_withdrawn_reset(bank
     assert await unseal(bank) == [] and await has_kept_the_payment(bank)
 
 
-@pytest.mark.parametrize("choice", ["withdraw", "begin"])
-@on_virtual_bank(replace(THREE, init=True))
-async def test_a_seal_is_settled_although_it_names_a_cluster_that_the_nodes_have_forgotten(bank, choice):
+async def seal_a_cluster_that_only_node_1_lists(bank, accepted_by):
     """Node 3 is down, and node 2 accepts the addition, but only node 1 learns that it is chosen."""
     await asyncio.sleep(0.5)
     await formation.form(bank.topology, bank.secret)
@@ -199,8 +197,14 @@ async def test_a_seal_is_settled_although_it_names_a_cluster_that_the_nodes_have
     with mock.patch.object(bank.nodes[2], "_store_list"):
         with suppress(formation.FormationError):
             await formation.form(bank.topology, bank.secret)
-        await accept_only_at(bank, [1, 2, 4, 5, 6] if choice == "begin" else [], restore)
+        await accept_only_at(bank, accepted_by, restore)
     assert [len(bank.nodes[node].folder.clusters) for node in (1, 2)] == [2, 1]
+
+
+@pytest.mark.parametrize("choice", ["withdraw", "begin"])
+@on_virtual_bank(replace(THREE, init=True))
+async def test_a_seal_is_settled_although_it_names_a_cluster_that_the_nodes_have_forgotten(bank, choice):
+    await seal_a_cluster_that_only_node_1_lists(bank, [1, 2, 4, 5, 6] if choice == "begin" else [])
     await lose_disk(bank, 1)
     bank.start(3)
     await asyncio.sleep(3)
@@ -209,6 +213,22 @@ async def test_a_seal_is_settled_although_it_names_a_cluster_that_the_nodes_have
     await formation.form(bank.topology, bank.secret)
     assert await has_kept_the_payment(bank)
     await bank.healthy()
+
+
+@on_virtual_bank(replace(THREE, init=True))
+async def test_init_names_the_nodes_to_empty_if_a_later_restore_has_left_their_seal_behind(bank):
+    await seal_a_cluster_that_only_node_1_lists(bank, [4, 5, 6])
+    bank.kill(1), bank.start(3)
+    await asyncio.sleep(3)
+    await restore(bank)
+    bank.start(1)
+    await asyncio.sleep(3)
+    with pytest.raises(formation.FormationError, match="empty nodes 4, 5 and 6"):
+        await formation.form(bank.topology, bank.secret)
+    await lose_disk(bank, 4, 5, 6)
+    await formation.form(bank.topology, bank.secret)
+    await bank.healthy()
+    assert await has_kept_the_payment(bank)
 
 
 async def as_in_release_0_12(bank, begun):
