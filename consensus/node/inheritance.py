@@ -103,10 +103,10 @@ class _Copying(Filling):
         # What an unfilled copy lacks may still exist. Only the authors and filled copies can tell.
         authors = ctx.topology.listed_by_id[self._cluster].members
         sure = filled | {node for node in authors if node in heard and heard[node].applied >= last_slot}
-        donors = {ctx.topology.cluster_by_node[node].members for node in sure}
         is_aside = any(common(gaps, each.aside) for each in heard.values())
-        if any(sure.issuperset(members) for members in donors) and not is_aside:
+        if sure.issuperset([*authors, *donors_of(ctx.topology, self._cluster)]) and not is_aside:
             return True
+        donors = {ctx.topology.cluster_by_node[node].members for node in sure}
         has_majority = any(len(sure.intersection(members)) >= majority(len(members)) for members in donors)
         is_lost_by_all = self._copy.was_filled and heard.keys() >= set(ctx.others)
         if not (has_majority or is_lost_by_all):

@@ -274,6 +274,24 @@ async def test_a_former_heirs_node_with_a_gap_does_not_speak_for_its_silent_peer
 
 
 @on_virtual_bank(SINGLES)
+async def test_authors_with_a_gap_do_not_speak_for_a_silent_former_heir(bank):
+    await pay(bank, EVERYWHERE)
+    await switch_off(bank, 1, 2)
+    before = await books(bank)
+    lose_files(bank, [1], "history*")
+    bank.start(1)
+    with mock.patch.object(inheritance._Copying, "_fill_from"):
+        await retire(bank, 2, 3)
+        await bank.stop(2)
+    await asyncio.sleep(10)
+    bank.start(2)
+    await asyncio.sleep(10)
+    assert not await what_is_missing(bank, 3)
+    kill(bank, 1, 2)
+    assert await books(bank) == before
+
+
+@on_virtual_bank(SINGLES)
 async def test_an_heir_passes_on_what_it_has_inherited(bank):
     await pay(bank, EVERYWHERE)
     before = await books(bank)
