@@ -9,8 +9,6 @@ import asyncio
 from pathlib import Path
 from typing import Final
 
-import msgspec
-
 from consensus import project
 from consensus.backups import (
     backup_archive,
@@ -27,7 +25,6 @@ from consensus.backups.backup_file import Backup, BackupError, ChangedMeanwhileE
 from consensus.client import sealing
 from consensus.client.admin_client import RESET_TIMEOUT_S, AdminClient
 from consensus.client.errors import OperatorError
-from consensus.core.bank.origin import Origin
 from consensus.core.bank.state import BankState
 from consensus.core.replica.transfer import OutgoingTransfer
 from consensus.history.parcels import Inventory
@@ -146,7 +143,7 @@ async def _require_own_or_unused(fleet: AdminClient, nodes: list[NodeId], cut: C
     origins = {node: each for node, each in (await fleet.ask(nodes, "origin")).items() if each["origin"]}
     newest = max((each["incarnation"] for each in origins.values()), default=0)
     present = [node for node, each in origins.items() if each["incarnation"] == newest]
-    if any(msgspec.convert(origins[node]["origin"], Origin).descends_from(cut.bank) for node in present):
+    if any(cut.bank in origins[node]["restored_from"] for node in present):
         return
     for node in present:
         changed = await fleet.call(node, "accounts", changed=True, limit=1)

@@ -499,6 +499,8 @@ class CommandHandler:
             raise CommandError(f"this node is of bank {node.folder.label.bank}; empty its folder")
         if seal.bank:
             node.relabel(replace(node.folder.label, bank=seal.bank, proposal=""))
+        if (banks := self._restored_from()) != node.folder.label.restored_from:
+            node.relabel(replace(node.folder.label, restored_from=banks))
         node.store_seals(replace(node.standing, seals=(*node.folder.seals, seal)))
 
     def _checked_seal(self, args: _SealArgs) -> Seal:
@@ -546,7 +548,13 @@ class CommandHandler:
         return {
             "incarnation": replica.incarnation,
             "origin": msgspec.to_builtins(origin) if self._node.is_sure_of_origin() else None,
+            "restored_from": self._restored_from(),
         }
+
+    def _restored_from(self) -> tuple[str, ...]:
+        label, origin = self._node.folder.label, self._node.replica.machine.state.origin
+        banks = {ancestor.bank for ancestor in origin.ancestors} - {"", label.bank}
+        return tuple(sorted(banks)) or label.restored_from
 
     def _snapshot_rows(self, args: _SnapshotRowsArgs, wire: Wire) -> dict[str, Any]:
         """Reply with one chunk of the state that this node has captured for a backup.

@@ -32,6 +32,8 @@ class Label(_Level, frozen=True):
     proposal: str = ""
     """The identity that is proposed for the bank; empty once all nodes have agreed, and ``bank`` is set."""
     shape: dict[str, str] = {}
+    restored_from: tuple[str, ...] = ()
+    """The other banks from which this one was last restored. A reset erases that from the state."""
     former: dict[str, str] = {}
     """The names of the stamps that the node found at its recent starts.
 

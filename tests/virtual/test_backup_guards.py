@@ -14,6 +14,7 @@ from consensus.backups import backup, backup_archive, chunks, restoring, site_bo
 from consensus.backups.backup_archive import BackupError
 from consensus.cli import restore as restore_command
 from tests.virtual.bank import Setup, on_virtual_bank
+from tests.virtual.test_export_positions import restart
 from tests.virtual.test_other_banks import form_anew, have_identity, operate
 
 SETUP = Setup(clusters=2, nodes=1, accounts=20)
@@ -73,6 +74,25 @@ async def test_a_new_bank_takes_another_banks_backups_again_and_again(bank):
         await pay(bank)
         await save(bank, "own")
     assert incarnations(bank) == {6}
+
+
+@on_virtual_bank(SETUP)
+async def test_a_fixture_needs_no_option_after_resets_until_another_bank_takes_its_place(bank):
+    await save(bank, "other")
+    await form_anew(bank)
+    await save(bank, "fixture")
+    await form_anew(bank)
+    await operate(bank, restoring.restore, "fixture")
+    for _ in range(2):
+        async with bank.admin() as admin:
+            await admin.reset()
+        await pay(bank)
+    await restart(bank, lambda *_: None)
+    await operate(bank, restoring.restore, "fixture")
+    await operate(bank, partial(restoring.restore, overwrite=True), "other")
+    await pay(bank)
+    with pytest.raises(restoring.OtherBankError):
+        await operate(bank, restoring.restore, "fixture")
 
 
 @pytest.mark.parametrize("trouble", ["is_down", "has_lost_keys"])
