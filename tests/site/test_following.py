@@ -9,7 +9,9 @@ from bankweb.ledger.lookup import commits
 from bankweb.orchestration.node_connections import connections
 from consensus.client.history_page import Cursor
 from consensus.client.history_position import Bookmark, Position
-from tests.site.fakes import Site
+from tests.site.fakes import Site, until
+from tests.site.test_people import create_user, sign_in_with_password
+from tests.site.test_personal_tokens import create_token, fast_password_hasher  # noqa: F401
 
 AT_END = Cursor(Position("", 1, {1: Bookmark(7)}), is_at_end=True)
 URL = f"/api/transactions/committed/?wait=25&cursor={AT_END}"
@@ -43,6 +45,20 @@ async def test_a_waiting_request_asks_no_node_until_one_reports_news(site: Site,
         assert reads == []
         report(patch, **news)
         assert ((await waiting).status, reads) == (200, [AT_END])
+
+
+async def test_a_token_that_is_revoked_while_it_waits_gets_no_page(site: Site, reads, monkeypatch):
+    from bankweb.identity.models import PersonalToken
+
+    await create_user(site, "ann", "viewer")
+    token = await create_token((await sign_in_with_password(site, "ann"))[0])
+    with monkeypatch.context() as patch:
+        report(patch)
+        waiting = asyncio.create_task(Site(site.application).get(URL, token=token))
+        await until(lambda: commits.readers()._count)
+        await PersonalToken.objects.all().adelete()
+        report(patch, last_commit=8)
+        assert ((await waiting).status, reads) == (401, [AT_END])
 
 
 async def test_the_number_of_readers_is_bounded(site: Site, reads, monkeypatch):

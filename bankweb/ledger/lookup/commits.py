@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from django.http import HttpRequest
 
+from bankweb.identity import sign_in, tokens
 from bankweb.ledger import schemas
 from bankweb.ledger.gateway import gateway
 from bankweb.ledger.lookup.statements import references_of
@@ -49,7 +50,12 @@ class Commits(BankView):
             cursor = Cursor.parse(query["cursor"]) if query["cursor"] else Cursor()
         except ValueError:
             raise invalid("cursor", "must be the whole `cursor` of an earlier page") from None
-        return await _document(await readers().next_page(cursor, query["limit"], query["wait"]))
+        page = await readers().next_page(cursor, query["limit"], query["wait"])
+        token = tokens.from_header(request.META.get("HTTP_AUTHORIZATION", ""))
+        if token and not await sign_in.holder_of(token):
+            detail = "the token ended while the request waited"
+            raise Problem("unauthenticated", detail, headers={"WWW-Authenticate": "Token"})
+        return await _document(page)
 
 
 class Readers:
