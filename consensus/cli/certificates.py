@@ -8,8 +8,10 @@ import sys
 from pathlib import Path
 from typing import Any, Final
 
+from consensus.cli.common import topology_edit
 from consensus.cli.common.command import EXIT_FAILED, EXIT_USAGE
 from consensus.protocol import topology_file
+from consensus.protocol.topology import Topology
 from consensus.protocol.topology_hosts import AUTHORITY, CLIENT, HOSTS_FOLDER, TLS_FOLDER, nodes_by_host
 from consensus.supervisor import certificates
 
@@ -31,7 +33,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def main(options: dict[str, Any]) -> int:
     """Make the certificates. The exit status is 1 if a file cannot be written, and 2 for wrong usage."""
-    topology_path: Path = options["topology"]
+    topology_path, output_folder = topology_edit.original(options["topology"]), options["output"]
     try:
         topology = topology_file.load(topology_path)
         expected_tls_folder = topology_path.absolute().parent / TLS_FOLDER
@@ -43,10 +45,10 @@ def main(options: dict[str, Any]) -> int:
             raise topology_file.TopologyError(
                 f"--days: must be 1–{certificates.CA_DAYS}, not {options['days']}"
             )
+        _require_up_to_date(topology_path, topology, output_folder / CLIENT / certificates.TOPOLOGY_FILE)
     except topology_file.TopologyError as error:
         sys.stderr.write(f"{NAME}: {error}\n")
         return EXIT_USAGE
-    output_folder: Path = options["output"]
     try:
         folders = certificates.make(
             certificates.hosts_of(topology), topology_path.read_text("utf-8"), output_folder, options["days"]
@@ -66,3 +68,9 @@ def main(options: dict[str, Any]) -> int:
         sys.stdout.write(f"{folder}: {purpose}\n")
     sys.stdout.write(f"keep {output_folder / AUTHORITY} to yourself: its key signs certificates\n")
     return 0
+
+
+def _require_up_to_date(path: Path, topology: Topology, copy: Path) -> None:
+    """With an older file than it has, a host could no longer start a node that was added or replaced."""
+    if copy.is_file() and (staleness := topology_edit.staleness(path, topology, topology_file.load(copy))):
+        raise topology_file.TopologyError(f"{staleness}\nIf you have undone that on purpose, delete {copy}")

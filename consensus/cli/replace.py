@@ -46,13 +46,14 @@ def main(options: dict[str, Any]) -> int:
 async def run(options: dict[str, Any]) -> int:
     path, nodes = topology_edit.original(options["topology"]), sorted(set(options["nodes"]))
     async with topology_edit.editing(path) as file:
+        bank = None
         try:
             async with AdminClient(*topology_edit.access(path)) as admin:
                 bank = await survey(admin)
                 raised = _plan(file, nodes, options, bank)
                 refusal = await replacement.refusal(admin, bank, raised) if raised else ""
-        except (SecretMissingError, ClientError) as error:
-            raised = _plan(file, nodes, options, None)
+        except (SecretMissingError, ClientError, TimeoutError, ConnectionError) as error:
+            raised = _plan(file, nodes, options, bank)
             refusal = f"the bank cannot be asked: {error}" if raised else ""
         if refusal and not options.get("force"):
             raise command.UsageError(f"nothing was changed, since {refusal}. To replace anyway, add --force")

@@ -23,7 +23,7 @@ from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import majority
 from consensus.supervisor.folder import FolderError, write_durably
-from consensus.wording import listed, numbered, printable
+from consensus.wording import numbered, printable
 
 EXIT_STATUSES: Final = {"healthy": 0, "degraded": 1, "stopped": 3}
 TITLES: Final = ("node", "address", "life", "role", "lag", "history", "note")
@@ -56,7 +56,7 @@ async def _run(options: dict[str, Any]) -> int:
     if options["output"] and not bank.is_silent:
         source = topology_edit.read(options["topology"] or Path(options["bank"], "nodes.yaml"))
         write_durably(options["output"], topology_file.dump(topology_edit.updated(source, bank.topology)))
-        advice.append(f"{options['output']} has the present topology. Give it to the hosts and programs.")
+        advice.append(f"{options['output']} has the topology that the nodes know. Give it to the hosts.")
     elif options["topology"] and not bank.is_silent:
         advice += _differences(file, bank, options)
     if options["json"]:
@@ -104,6 +104,8 @@ def _advice(bank: Survey, options: dict[str, Any]) -> Iterator[str]:
     for cluster in bank.clusters:
         yield from _advice_for_cluster(cluster, where)
     for node in nodes:
+        if node.life > bank.topology.nodes[node.id].life:
+            yield f"No node knows the address of node {node.id} since it was replaced. Start its replacement."
         if node.history and node.history["gives_way"]:
             yield f"The disk of node {node.id} is nearly full, so its history gives way. Free some space."
         if node.history and node.history["trouble"]:
@@ -127,7 +129,7 @@ def _advice_for_down_nodes(bank: Survey, options: dict[str, Any]) -> Iterator[st
 
 
 def _advice_for_cluster(cluster: ClusterCondition, where: str) -> Iterator[str]:
-    hopeful = [node for node in cluster.nodes if node.is_intact or node.role == "down"]
+    hopeful = [node for node in cluster.nodes if node.is_intact or node.role in ("down", "cut off")]
     if failed := [node.id for node in cluster.nodes if node.role == "failed"]:
         yield f"End the simulated failure of {numbered('node', failed)}, with Recover on the Bank page."
     if len(hopeful) < majority(len(cluster.nodes)):
@@ -145,18 +147,10 @@ def _differences(file: Topology, bank: Survey, options: dict[str, Any]) -> Itera
         if cluster.id not in present.listed_by_id:
             init = f"{project.command('init')} {command.bank_option(options)}"
             yield f"Cluster {cluster.id} is only in {path}. Start its nodes, and form it: {init}"
-    changes = [
-        f"cluster {each.id} was added" for each in present.clusters if each.id not in file.listed_by_id
-    ]
-    changes += [f"cluster {each.id} was retired" for each in present.retired if each.id in file.cluster_by_id]
     # Only the members of a cluster store each other's lives.
     known = (each for each in bank.clusters if any(node.is_intact for node in each.nodes))
     for node in (node for cluster in known for node in cluster.nodes):
-        if (planned := file.nodes.get(node.id)) and planned.life < node.life:
-            changes.append(f"node {node.id} was replaced")
-        elif planned and planned.life > node.life:
+        if (planned := file.nodes.get(node.id)) and planned.life > node.life:
             yield f"The replacement of node {node.id} is only in {path}. Start it on {planned.host}."
-    if changes:
-        source = project.shell_path(topology_edit.original(options["topology"]))
-        update = f"{project.command('status')} --topology {source} --output {source}"
-        yield f"{path} is out of date, since {listed(changes)}. To update {source}: {update}"
+    if staleness := topology_edit.staleness(options["topology"], file, present):
+        yield staleness

@@ -355,7 +355,7 @@ async def check_files(admin: AdminClient) -> None:
     """
 
     async def check(node: NodeId) -> None:
-        if await admin.ask([node], "clock", timeout_s=ASK_TIMEOUT_S):
+        if await admin.ask_one(node, "clock", timeout_s=ASK_TIMEOUT_S):
             await admin.call(node, "history_check", timeout_s=CHECK_TIMEOUT_S)
 
     await asyncio.gather(*map(check, admin.topology.nodes))

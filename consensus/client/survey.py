@@ -1,10 +1,12 @@
 """Asks all nodes how they are. ``status`` prints the result, and other commands judge by it."""
 
 import asyncio
+import time
 from collections.abc import Collection
 from typing import Any, Final, NamedTuple
 
 import msgspec
+from msgspec.structs import replace
 
 from consensus.client.admin_client import AdminClient, Status, leaders_in
 from consensus.protocol.messages.node_status import Health, health_of, votes
@@ -15,10 +17,13 @@ TIMEOUT_S: Final = 10.0
 """How long to wait for a node that is slow, including its TLS handshake."""
 _REDIAL_TIMEOUT_S: Final = 1.5
 """How long to wait for a node that could not be reached. It may have moved, or be restarting."""
+_SETTLE_S: Final = 5.0
+"""How long a node may take to find its leader, as after a restart, before it counts as cut off."""
+_POLL_S: Final = 0.25
 
 
 class NodeState(msgspec.Struct, frozen=True):
-    """``role`` is the node's role in Paxos, or else ``sealed``, ``failed``, ``unformed`` or ``down``."""
+    """``role`` is its role in Paxos, or ``cut off``, ``sealed``, ``failed``, ``unformed`` or ``down``."""
 
     id: NodeId
     host: str
@@ -28,7 +33,7 @@ class NodeState(msgspec.Struct, frozen=True):
     role: str = "down"
     votes: bool = False
     is_intact: bool = False
-    """Whether it has a voter's data, even if it is sealed or simulates a failure."""
+    """Whether it can serve its cluster as a voter, even if it is sealed or simulates a failure."""
     lag: int | None = None
     history: dict[str, Any] | None = None
     note: str = ""
@@ -70,6 +75,15 @@ class Survey(NamedTuple):
 
 async def survey(admin: AdminClient) -> Survey:
     """Raises OperatorError or SecretError if the nodes have another protocol or secret."""
+    until_s = time.monotonic() + _SETTLE_S
+    while True:
+        bank = await _ask_nodes(admin)
+        if time.monotonic() > until_s or all(node.role != "cut off" for node in bank.nodes.values()):
+            return bank
+        await asyncio.sleep(_POLL_S)
+
+
+async def _ask_nodes(admin: AdminClient) -> Survey:
     topology = await admin.follow()
 
     async def ask(node: NodeId) -> Status | None:
@@ -83,16 +97,21 @@ async def survey(admin: AdminClient) -> Survey:
     statuses = {node: each for node, each in answers.items() if not _stranger(node, each, admin.bank)}
     leaders, clusters = leaders_in(statuses), []
 
-    def state_of(node: Node) -> NodeState:
+    def state_of(node: Node, leader: NodeId) -> NodeState:
         life = max((each["lives"].get(str(node.id), 0) for each in statuses.values()), default=0)
         if node.id in statuses:
-            return _answering(node, life, statuses[node.id])
+            state = _answering(node, life, statuses[node.id], admin.bank)
+            if leader and state.role == "candidate":
+                note = f"it does not hear its leader, node {leader}; check the network between them"
+                return replace(state, role="cut off", votes=False, is_intact=False, lag=None, note=note)
+            return state
         note = _stranger(node.id, answers[node.id], admin.bank) if node.id in answers else ""
         note = note or admin.operator(node.id).failure or "it does not answer"
         return NodeState(node.id, node.host, node.port, life, note=note)
 
     for cluster in topology.clusters:
-        nodes, leader = list(map(state_of, cluster.nodes)), leaders.get(cluster.id, 0)
+        leader = leaders.get(cluster.id, 0)
+        nodes = [state_of(node, leader) for node in cluster.nodes]
         voters = sum(node.votes for node in nodes)
         state, survives = health_of(len(nodes), voters, leader), max(0, voters - majority(len(nodes)))
         clusters.append(ClusterCondition(cluster.id, state, survives, leader, nodes))
@@ -105,13 +124,13 @@ def _stranger(node: NodeId, status: Status, bank: str) -> str:
     return "" if status["node"] == node else f"node {status['node']} answers at its address"
 
 
-def _answering(node: Node, life: int, status: Status) -> NodeState:
+def _answering(node: Node, life: int, status: Status, bank: str) -> NodeState:
     role = status["role"]
     if status["state"] != "up":
         role = status["state"]
     elif status["sealed"]:
         role = "sealed"
-    elif not status["formed"] and not node.life:
+    elif not status["formed"] and not bank:
         role = "unformed"
     is_admitted = status["formed"] and not status["shut_out"]
     return NodeState(

@@ -11,25 +11,27 @@ from unittest.mock import Mock
 import pytest
 from msgspec.structs import replace as changed
 
-from consensus.cli import certificates, grow, init, replace, retire, status
+from consensus.cli import certificates, grow, init, replace, restore, retire, rollout, status
 from consensus.cli.common import topology_edit
 from consensus.cli.common.command import UsageError
+from consensus.client import replacement
 from consensus.client.formation import FormationError, form
 from consensus.client.sealing import Sealing
 from consensus.net import sockets
 from consensus.net.secret import SECRET_VARIABLE
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Timings
-from consensus.protocol.topology_hosts import generate_hosts
+from consensus.protocol.topology_hosts import generate_hosts, with_new_cluster
 from consensus.supervisor import retired_nodes
 from tests.virtual.bank import SECRET, Setup, on_virtual_bank, until
 from tests.virtual.test_cluster_list import start_with
 from tests.virtual.test_heirs import TRIOS, lose_disk, pay
-from tests.virtual.test_history_backups import named
+from tests.virtual.test_history_backups import named, new_machine, save
 
 pytestmark = pytest.mark.long
 TWO = Setup(clusters=2, accounts=20)
 ENTRIES = {status: status._run, replace: replace.run, grow: grow.run, retire: retire._run}
+ENTRIES |= {restore: restore._run, rollout: rollout._run}
 
 
 @pytest.fixture(autouse=True)
@@ -62,6 +64,13 @@ async def start_replacement(bank, path, node):
     bank.start(node)
     await until(lambda: node in bank.nodes and not bank.nodes[node].replica.acceptor.learner, every_s=0.01)
     await asyncio.sleep(2)
+
+
+def cut_off(bank, node):
+    """Only its peers are out of reach, and not the operator."""
+    others = [each for each in bank.nodes if each != node]
+    bank.network.cut(others, [node], 100)
+    bank.network.cut([node], others, 100)
 
 
 async def has_its_data(bank):
@@ -123,6 +132,46 @@ async def test_status_names_what_a_file_lacks_and_writes_the_present_topology(ba
     assert "only in" not in str((await shown(path, capsys))[3])
 
 
+@on_virtual_bank(TWO)
+async def test_a_node_that_its_cluster_cannot_reach_is_no_voter(bank, capsys):
+    path, _ = await in_use(bank)
+    cut_off(bank, 3)
+    await asyncio.sleep(1)
+    code, clusters, nodes, _ = await shown(path, capsys)
+    assert (code, clusters[0], nodes[3]["role"], nodes[3]["lag"]) == (1, ("degraded", 0), "cut off", None)
+    with pytest.raises(UsageError, match="node 3: cut off"):
+        await run(replace, path, 2)
+    assert await run(rollout, path) == 1 and len(bank.nodes) == 6
+    assert await run(replace, path, 3) == 0
+
+
+@on_virtual_bank(Setup(clusters=1, accounts=10, init=True))
+async def test_status_advises_init_on_new_hosts_whose_file_has_a_replaced_node(bank, capsys):
+    await until(lambda: len(bank.nodes) == 3)
+    bank.kill(3), bank.wipe(3)
+    bank.topology = replace.with_node_replaced(bank.topology, 3)
+    bank.start(3)
+    (path := bank.folder / "nodes.yaml").write_text(topology_file.dump(bank.topology))
+    await asyncio.sleep(1)
+    [advice] = (await shown(path, capsys))[3]
+    assert "init --topology" in advice
+
+
+@on_virtual_bank(TWO)
+async def test_status_says_if_no_node_knows_where_a_replacement_is(bank, capsys):
+    path, stale = await in_use(bank, lost=[3])
+    await run(replace, path, 3, "--port", 7203)
+    await start_replacement(bank, path, 3)
+    for node in list(bank.nodes):
+        bank.kill(node)
+    for node in (1, 2, 4, 5, 6):
+        start_with(bank, TWO.topology(), node)
+    await asyncio.sleep(2)
+    for words in (("--output", stale), ()):
+        advice = str((await shown(stale, capsys, *words))[3])
+        assert "address of node 3" in advice and "--output" not in advice
+
+
 # --- replace ---------------------------------------------------------------------------------------
 
 
@@ -165,6 +214,24 @@ async def test_sealed_nodes_count_as_voters(bank):
 async def test_a_silent_bank_is_replaced_only_by_force(bank):
     path, _ = await in_use(bank, lost=range(1, 7))
     with pytest.raises(UsageError, match=r"no node.*--force"):
+        await run(replace, path, 3)
+    assert await run(replace, path, 3, "--force") == 0
+
+
+@on_virtual_bank(TWO)
+async def test_a_stranger_at_the_lost_nodes_address_does_not_hinder_its_replacement(bank, monkeypatch):
+    path, _ = await in_use(bank, lost=[3])
+    monkeypatch.setattr("tests.virtual.bank.SECRET", "of another bank")
+    bank.start(3)
+    await asyncio.sleep(1)
+    assert await run(replace, path, 3, "--port", 7203) == 0
+
+
+@on_virtual_bank(TWO)
+async def test_force_also_overrides_a_check_that_does_not_end(bank, monkeypatch):
+    path, _ = await in_use(bank, lost=[3])
+    monkeypatch.setattr(replacement, "check_files", Mock(side_effect=TimeoutError))
+    with pytest.raises(UsageError, match="--force"):
         await run(replace, path, 3)
     assert await run(replace, path, 3, "--force") == 0
 
@@ -264,6 +331,97 @@ async def test_commands_edit_the_original_and_use_the_clients_certificates(tmp_p
     assert list(topology_file.load(copy).cluster_by_id) == [2, 3]
     elsewhere = shutil.copytree(copy.parent, tmp_path / "etc") / copy.name
     assert topology_edit.original(elsewhere) == elsewhere
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        lambda bank: replace.with_node_replaced(bank, 3, "127.0.0.2"),
+        lambda bank: with_new_cluster(bank, ["127.0.0.1"]),
+        lambda bank: bank.with_retired(1, 3),
+    ],
+    ids=["replaced", "added", "retired"],
+)
+def test_certificates_gives_the_hosts_no_stale_file(tmp_path, capsys, change):
+    def make(file):
+        return certificates.main({"topology": file, "output": tmp_path / "hosts", "days": 1})
+
+    path, stale, copy = (tmp_path / name for name in ("nodes.yaml", "stale.yaml", "hosts/client/nodes.yaml"))
+    bank = generate_hosts(["127.0.0.1", "127.0.0.2", "127.0.0.3"])
+    for file in (path, stale):
+        file.write_text(topology_file.dump(bank))
+    assert make(path) == 0
+    path.write_text(topology_file.dump(change(bank)))
+    for file in (copy, path):  # a copy stands for its original
+        assert make(file) == 0 and copy.read_text() == path.read_text()
+    assert make(stale) == 2 and "--output" in capsys.readouterr().err
+    assert {each.read_text() for each in tmp_path.glob("hosts/*/nodes.yaml")} == {path.read_text()}
+    copy.unlink()
+    assert make(stale) == 0
+
+
+# --- rollout and restore ---------------------------------------------------------------------------
+
+
+def swapped(topology, one, other):
+    """``topology`` in which each of two nodes has the other's address."""
+    ports = {id: node.port for id, node in topology.nodes.items()}
+    return topology_file.with_ports(topology, list((ports | {one: ports[other], other: ports[one]}).values()))
+
+
+async def restart_stopped_nodes(bank):
+    while True:
+        await asyncio.sleep(0.02)
+        for node in bank.topology.nodes.keys() - bank.processes.keys():
+            bank.start(node)
+
+
+@on_virtual_bank(TWO)
+async def test_a_rollout_stops_nothing_beside_a_lost_node_and_finds_its_replacement(bank):
+    path, stale = await in_use(bank, lost=[3])
+    (wrong := bank.folder / "wrong.yaml").write_text(topology_file.dump(swapped(bank.topology, 2, 3)))
+    before = dict(bank.nodes)
+    for file in (path, path, wrong):
+        assert await run(rollout, file) == 1 and bank.nodes == before
+    await run(replace, path, 3, "--port", 7203)
+    await start_replacement(bank, path, 3)
+    manager = asyncio.create_task(restart_stopped_nodes(bank))
+    for _ in range(2):
+        before = set(bank.nodes.values())
+        assert await run(rollout, stale) == 0 and before.isdisjoint(bank.nodes.values())
+    manager.cancel()
+    assert await has_its_data(bank)
+
+
+@on_virtual_bank(TWO)
+async def test_restoring_twice_and_from_a_stale_or_wrong_file_beside_a_lost_node(bank, capsys):
+    path, stale = await in_use(bank, lost=[3])
+    await run(replace, path, 3, "--port", 7203)
+    await start_replacement(bank, path, 3)
+    await save(bank)
+    bank.kill(2), bank.wipe(2)
+    (wrong := bank.folder / "wrong.yaml").write_text(topology_file.dump(swapped(bank.topology, 1, 4)))
+    assert await run(restore, wrong, bank.folder / "backup") == 1
+    assert {node.incarnation for node in bank.nodes.values()} == {1}
+    for _ in range(2):
+        async with bank.client(raises=True) as client:
+            await client.transfer(1, 11, 7)
+        assert await run(restore, stale, bank.folder / "backup") == 0 and await has_its_data(bank)
+    assert (await shown(path, capsys))[1] == [("degraded", 0), ("healthy", 1)]
+
+
+@on_virtual_bank(TWO)
+async def test_the_wrong_banks_backup_is_refused_beside_a_lost_node(bank, capsys):
+    await named(bank)
+    await save(bank)
+    await new_machine(bank)
+    path, _ = await in_use(bank, lost=[1])
+    for _ in range(2):
+        assert await run(restore, path, bank.folder / "backup") == 1
+        assert "--overwrite" in capsys.readouterr().err and await has_its_data(bank)
+
+
+# --- after a retirement ----------------------------------------------------------------------------
 
 
 @on_virtual_bank(TWO)

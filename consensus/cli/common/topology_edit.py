@@ -28,6 +28,7 @@ from consensus.protocol.topology_hosts import (
     usual_listen_address,
 )
 from consensus.supervisor.folder import write_durably
+from consensus.wording import listed
 
 
 def access(path: Path) -> tuple[Topology, str]:
@@ -56,8 +57,22 @@ def updated(file: Topology, bank: Topology) -> Topology:
     """``file`` with the clusters and nodes that ``bank`` has now, and with those that it only plans."""
     planned = [each for each in file.listed if is_unused(each, bank.listed)]
     listen = usual_listen_address(file)  # the bank does not know it
-    listed = [replace(c, nodes=tuple(replace(n, listen=listen) for n in c.nodes)) for c in bank.listed]
-    return file.with_list((*listed, *planned))
+    clusters = [replace(c, nodes=tuple(replace(n, listen=listen) for n in c.nodes)) for c in bank.listed]
+    return file.with_list((*clusters, *planned))
+
+
+def staleness(path: Path, file: Topology, present: Topology) -> str:
+    """Which changes in ``present`` the ``file`` at ``path`` lacks, and how to update it; "" if none."""
+    added = (each for each in present.clusters if each.begins_empty and each.id not in file.listed_by_id)
+    changes = [f"cluster {each.id} was added" for each in added]
+    changes += [f"cluster {each.id} was retired" for each in present.retired if each.id in file.cluster_by_id]
+    replaced = (id for id, node in present.nodes.items() if file.nodes.get(id, node).life < node.life)
+    changes += [f"node {id} was replaced" for id in replaced]
+    if not changes:
+        return ""
+    source = project.shell_path(original(path))
+    update = f"{project.command('status')} --topology {source} --output {source}"
+    return f"{project.shell_path(path)} is out of date, since {listed(changes)}. Update {source}: {update}"
 
 
 @dataclass
