@@ -8,9 +8,12 @@ import sys
 from pathlib import Path
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from consensus.cli.common import command, target_bank, topology_edit
 from consensus.client import retirement
 from consensus.protocol.topology import Topology
+from consensus.protocol.types import ClusterId
 from consensus.redistribution import retiring
 from consensus.supervisor.temporary_bank import to_stderr
 
@@ -37,15 +40,23 @@ async def _run(options: dict[str, Any]) -> int:
     is_local = target_bank.folder_of(options) is not None
     sys.stdout.write(f"{retirement.in_words(cluster, heir, is_local=is_local)}\n")
     if options["topology"] and not is_local:
-        await _record(topology_edit.original(options["topology"]), admin.topology)
+        await _record(topology_edit.original(options["topology"]), admin.topology, cluster)
     return 0
 
 
-async def _record(path: Path, bank: Topology) -> None:
-    """Bring the topology file ``path`` up to date, or only warn, since the retirement is valid without it."""
+async def _record(path: Path, bank: Topology, cluster: ClusterId) -> None:
+    """Mark ``cluster`` as retired in the file ``path``, or only warn, since that is valid without the mark.
+
+    No other cluster is newly marked, because its heir may still need its machines.
+    """
     try:
         async with topology_edit.editing(path) as file:
-            file.topology = topology_edit.updated(file.before, bank)
+            marked = {cluster, *(each.id for each in file.before.retired)}
+            listed = (
+                replace(each, retired_into=0, retired_in=0) if each.nodes and each.id not in marked else each
+                for each in bank.listed
+            )
+            file.topology = topology_edit.updated(file.before, bank.with_clusters(listed))
     except (command.UsageError, OSError) as error:
         to_stderr(f"{NAME}: {path} still lists the cluster as serving: {error}")
     else:

@@ -326,7 +326,7 @@ async def test_commands_edit_the_original_and_use_the_clients_certificates(tmp_p
     options = {"topology": path, "output": tmp_path / "hosts", "days": 1}
     assert certificates.main(options) == 0
     assert topology_edit.access(path) == topology_edit.access(copy)
-    await retire._record(topology_edit.original(copy), bank.with_retired(1, 3))
+    await retire._record(topology_edit.original(copy), bank.with_retired(1, 3), 1)
     assert certificates.main(options) == 0
     assert list(topology_file.load(copy).cluster_by_id) == [2, 3]
     elsewhere = shutil.copytree(copy.parent, tmp_path / "etc") / copy.name
