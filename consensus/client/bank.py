@@ -316,7 +316,6 @@ class BankClient:
         *,
         deadline_s: float | None = None,
         tx_id: TxId | str | None = None,
-        age_us: int = 0,
         keep: bool = False,
         reference: str | None = None,
     ) -> TxResult:
@@ -329,7 +328,6 @@ class BankClient:
             deadline_s: seconds until the client gives up; None for the topology's default deadline.
             tx_id: an id from :meth:`new_tx_id`; None for a fresh one. If you pass an id to a client with
                 ``raises=True``, :meth:`resolve` finds the outcome even if this call is cancelled.
-            age_us: has no effect, because the bank gives each transaction its age.
             keep: make the nodes trace every step of this transaction; normally they trace only a sample of
                 the transactions. Ignored if ``tx_id`` is given.
             reference: your own text of up to 140 characters, for statements and searches. A site stores it,
@@ -435,7 +433,6 @@ class BankClient:
         conditions: tuple[int, ...] = (),
         deadline_s: float | None = None,
         tx_id: TxId | None = None,
-        age_us: int = 0,
     ) -> TxId:
         """Submit a transaction; ``on_done`` is called once with its :class:`TxResult`, on the loop.
 
@@ -448,7 +445,6 @@ class BankClient:
             conditions: a flat tuple of (account, kind, value) triples (see ``messages.entries.Condition``).
             deadline_s: seconds until the client gives up; None for the topology's client deadline.
             tx_id: an unused id from :meth:`new_tx_id`; None for a fresh one.
-            age_us: has no effect, as in :meth:`submit`.
 
         Raises:
             ValueError: an argument is not of the kind described.

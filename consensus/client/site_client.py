@@ -299,7 +299,6 @@ class SiteClient(BankClient):
         conditions: tuple[int, ...] = (),
         deadline_s: float | None = None,
         tx_id: TxId | None = None,
-        age_us: int = 0,
         reference: str = "",
     ) -> TxId:
         """Like :meth:`BankClient.submit_nowait`, with a ``reference``."""

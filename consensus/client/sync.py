@@ -202,7 +202,6 @@ class SyncBankClient:
         *,
         deadline_s: float | None = None,
         tx_id: TxId | str | None = None,
-        age_us: int = 0,
         keep: bool = False,
         reference: str | None = None,
     ) -> TxResult:
@@ -213,7 +212,6 @@ class SyncBankClient:
                 conditions,
                 deadline_s=deadline_s,
                 tx_id=tx_id,
-                age_us=age_us,
                 keep=keep,
                 reference=reference,
             )
