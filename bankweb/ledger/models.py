@@ -312,6 +312,7 @@ class Bulk(models.Model):
             models.Index(fields=("created",), condition=UNFINISHED, name="bulk_unfinished"),
             models.Index(fields=("file_hash", "updated"), name="bulk_of_file"),
             models.Index(fields=("updated",), condition=models.Q(is_draft=True), name="bulk_drafts"),
+            models.Index(fields=("created",), condition=models.Q(name__gt=""), name="bulk_named"),
         )
 
     def __str__(self) -> str:

@@ -23,6 +23,8 @@ from consensus.protocol.types import parse_tx_id
 SPELLINGS_MAX: Final = 50
 """A search by prefix finds at most this many different references, since each takes a further query."""
 FILES_MAX: Final = 20
+_FILES: Final = Q(name__gt="", size__gt=0)
+"""An index has only the requests with a name, so a search skips the many bulks of programs."""
 _END_OF_ID: Final = re.compile(r"(?:…|\.\.\.)? ?(?P<end>[0-9a-f]{0,31}-[0-9]{1,18})")
 
 
@@ -93,7 +95,7 @@ async def find(filters: dict[str, Any], cursor: str, owner: str, *, is_exact: bo
         account,
         similar,
         has_more,
-        [] if is_exact or account else await bulks.newest(Q(name__icontains=text, size__gt=0), FILES_MAX),
+        [] if is_exact or account else await bulks.newest(_FILES & Q(name__icontains=text), FILES_MAX),
     )
 
 

@@ -23,5 +23,8 @@ class Migration(migrations.Migration):
         migrations.AddIndex(
             "bulk", models.Index(fields=["updated"], condition=models.Q(is_draft=True), name="bulk_drafts")
         ),
+        migrations.AddIndex(
+            "bulk", models.Index(fields=["created"], condition=models.Q(name__gt=""), name="bulk_named")
+        ),
         migrations.RunPython(name_the_files, migrations.RunPython.noop),
     )
