@@ -265,7 +265,9 @@ class Redistribution(Body):
     step: Step
     continues: Annotated[bool, about("It is planned, and is about to be applied without a request.")]
     own_traffic: Annotated[bool, about("The site sends the transfers that it is planned and measured with.")]
-    method: Annotated[str | None, about("What found the placement.")]
+    method: Annotated[
+        str | None, about("What found the placement; before release 0.13, perhaps its trial's.")
+    ]
     cause: Annotated[
         Literal["too_little", "no_groups", "hubs", "together", "down"] | None,
         about("Why the plan was refused."),
