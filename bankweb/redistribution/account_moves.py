@@ -5,6 +5,7 @@ The moves come from the batches of the redistributions that are stored in this s
 
 import asyncio
 import datetime
+from collections import Counter
 from typing import Any, Final
 
 import msgspec
@@ -18,7 +19,6 @@ from bankweb.ledger.lookup.replicas import home_of
 from bankweb.ledger.lookup.undone import lineage
 from bankweb.redistribution import records
 from bankweb.redistribution.models import Redistribution
-from bankweb.redistribution.reasons import cross_cluster_counts, explain_staying
 from bankweb.redistribution.traffic import NEVER, gatherer, loads
 from consensus.protocol.types import AccountId
 from consensus.redistribution.mover import MoveBatch
@@ -147,25 +147,31 @@ async def describe_placement(account: AccountId) -> str:
     Raises:
         Problem: the bank has no such account (404).
     """
-    # With an empty plan, `explain_staying` counts the account's transactions under the current placement.
-    traffic = await explain_staying(Redistribution(), account)
-    location = f"It lives in cluster {traffic['cluster']}"
-    times_moved = gatherer().placement.epoch(account)  # an account's epoch counts its moves
+    await gatherer().gather_for(account)
+    placement, sample = gatherer().placement, await gatherer().recent_transactions_of(account)
+    transactions = await asyncio.to_thread(sample.transactions)
+    location = f"It lives in cluster {placement.owner(account)}"
+    times_moved = placement.epoch(account)  # an account's epoch counts its moves
     opening = f"Account {account} has not moved."
     savings = ""
     if times_moved:
         how_often = "once" if times_moved == 1 else f"{times_moved:,} times"
-        initial_count, current_count = await cross_cluster_counts(account)
+        initial_count, current_count = await asyncio.to_thread(
+            lambda: [
+                sum(len(set(map(cluster_of, accounts))) > 1 for accounts in transactions)
+                for cluster_of in (placement.home, placement.owner)
+            ]
+        )
         opening = (
             f"Account {account} has moved {how_often}. The site lists only its own recent plans, and not"
             f" those of scenarios and commands. It began in cluster {await home_of(account)}."
         )
         savings = _savings_text(initial_count, current_count)
     sentences = [opening]
-    if traffic["transactions"]:
-        counts_text = ", ".join(
-            f"{row['transactions']:,} with cluster {row['cluster']}" for row in traffic["clusters"]
-        )
+    if transactions:
+        others = ({placement.owner(each) for each in some if each != account} for some in transactions)
+        counts = await asyncio.to_thread(Counter, (cluster for some in others for cluster in some))
+        counts_text = ", ".join(f"{count:,} with cluster {each}" for each, count in counts.most_common())
         sentences += [
             f"{location}. The next plan would count these of its transfers: {counts_text}.",
             savings,

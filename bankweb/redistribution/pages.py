@@ -23,7 +23,7 @@ from bankweb.redistribution.execution import is_outlived
 from bankweb.redistribution.forms import PlanForm, TraceForm, TriggerForm, UploadForm
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.observing import current_load
-from bankweb.redistribution.reasons import explain_move, explain_staying
+from bankweb.redistribution.reasons import explain_move, explain_place
 from bankweb.redistribution.records import DONE, DRAIN, MOVE, PAUSED, PLANNED, PLANNING, RUNNING
 from bankweb.redistribution.service import redistributions as service
 from bankweb.redistribution.traffic import are_ambient, gatherer
@@ -312,8 +312,11 @@ async def _account_context(row: Redistribution, account_text: str) -> dict[str, 
         if not account_text.isdecimal():
             raise Problem("invalid", "an account is a number")
         account = int(account_text[:_ACCOUNT_DIGITS_MAX])
+        if plan:
+            context["place"] = await asyncio.to_thread(explain_place, row, plan, account)
         if plan and account not in accounts_in_plan:
-            return {**context, "stays": await explain_staying(row, account)}
+            await gatherer().gather_for(account)  # it refuses an account that the bank does not have
+            return {**context, "stays": {"account": account}}
         explanation = await explain_move(row, account)
         took_us = 1_000 * (explanation.took_ms or 0)
         halfway_us = round((explanation.began_us or 0) + took_us / 2)

@@ -3,6 +3,7 @@
 import asyncio
 from typing import TYPE_CHECKING, Any, Final
 
+import msgspec
 from msgspec import UNSET
 
 from bankweb.ledger.background.spared import spared
@@ -41,6 +42,8 @@ PERIOD_MIN: Final = 1_000
 The share across of fewer transactions would depend mostly on chance, or on the order in which the transfers
 of one bulk happened to end.
 """
+WINDOW_KEPT_MAX: Final = 50_000
+"""A plan stores a window of up to this many transactions, or of any trial traffic, to explain itself later."""
 MISSES_MAX: Final = 10
 AUTO_WAIT_S: Final = 300.0
 THROUGHPUT_SPAN_S: Final = 5.0
@@ -186,6 +189,11 @@ class Planning:
         # A reset ends the names, but not this plan.
         plan["names"] = {str(move[0]): name_of[move[0]] for move in plan["moves"] if move[0] in name_of}
         plan["clusters"] = gatherer().serving().clusters
+        if sample.count <= WINDOW_KEPT_MAX or self.row.own_traffic:
+            # One text, since lists would slow down every reading of the plan.
+            plan["window"] = await asyncio.to_thread(
+                lambda: msgspec.json.encode(sample.transactions()).decode()
+            )
         is_refused = plan["status"] == "refused"
         set_throughput(plan["before"], plan["predicted"], current_tps)
         plan["before"] |= current_conditions

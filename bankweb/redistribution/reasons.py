@@ -1,25 +1,16 @@
-"""Explains why a plan moves an account, or why it does not.
+"""Explains why a plan moves an account, or why it does not, only from what was stored with that plan."""
 
-Account ids begin at 1, but a sample of traffic numbers the accounts from 0.
-"""
-
-import asyncio
 from collections import Counter
-from collections.abc import Callable
-from itertools import chain
-from typing import Any, Final
+from typing import Any
+
+import msgspec
 
 from bankweb.redistribution import documents, records
 from bankweb.redistribution.execution import is_outlived
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.schemas import Move, MoveReason
-from bankweb.redistribution.traffic import gatherer
 from bankweb.rest.problems import Problem
-from consensus.protocol.types import AccountId, ClusterId
-
-PARTNERS_MAX: Final = 6
-FRESH_S: Final = 2.0
-"""Collected traffic is reused for this long, because busy nodes take seconds to report it."""
+from consensus.protocol.types import AccountId
 
 
 async def explain_move(row: Redistribution, account: AccountId) -> MoveReason:
@@ -48,7 +39,7 @@ async def explain_move(row: Redistribution, account: AccountId) -> MoveReason:
         partners_there=move.partners_there,
         load=move.load,
         window=before.window if before else None,
-        partners=await _describe_partners(plan, moves, index),
+        partners=_describe_partners(plan, moves, index),
         from_plan=index < len(plan.get("partners", ())),
         load_pct=_load_shares(row, plan, moves, index),
         undoes=row.undoes or None,
@@ -62,84 +53,44 @@ async def explain_move(row: Redistribution, account: AccountId) -> MoveReason:
     )
 
 
-async def explain_staying(row: Redistribution, account: AccountId) -> dict[str, Any]:
-    """Explain why the plan of ``row`` does not move an account, by showing where its partners will be.
+def explain_place(row: Redistribution, plan: dict[str, Any], account: AccountId) -> dict[str, Any]:
+    """The group and the transactions of ``account`` in the window of ``plan``, as far as they were stored.
 
-    The counts come from :meth:`bankweb.redistribution.traffic.Gatherer.recent_transactions`. The result has:
-
-    * ``account`` and its ``cluster``.
-    * ``clusters``: for each ``cluster``, the number of ``transactions`` with a partner that will be there
-      after the plan, or are there now if it has ended. The highest count comes first.
-    * ``transactions``: all its transactions. One with several partners may count for several clusters.
-    * ``best``: true if no other cluster has a higher count than the account's own.
-
-    Raises:
-        Problem: the bank has no such account (404).
+    ``group`` has the number of its members in each cluster, before and after the plan. ``across`` is how many
+    of the account's transactions cross clusters after the plan, and ``least`` how many would if it alone went
+    to ``best``, the best other cluster.
     """
-    traffic = gatherer()
-    await traffic.gather_for(account, fresh_s=FRESH_S)
-    sample = await traffic.recent_transactions_of(account)
-    moves_to_come = documents.moves(row) if row.ended is None else []
-    target_by_account = {move.account: move.target for move in moves_to_come}
-
-    def clusters_of_partners(accounts: list[int]) -> set[ClusterId]:
-        return {
-            target_by_account.get(each, traffic.placement.owner(each)) for each in accounts if each != account
-        }
-
-    count_by_cluster = await asyncio.to_thread(
-        lambda: Counter(chain.from_iterable(map(clusters_of_partners, sample.transactions())))
-    )
-    own_cluster = traffic.placement.owner(account)
-    # Highest count first; in a tie, the account's own cluster comes first.
-    ranking = sorted(count_by_cluster.items(), key=lambda item: (-item[1], item[0] != own_cluster, item[0]))
-    best_cluster = ranking[0][0] if ranking else own_cluster
-    return {
-        "account": account,
-        "cluster": own_cluster,
-        "clusters": [{"cluster": cluster, "transactions": count} for cluster, count in ranking],
-        "transactions": sample.count,
-        "best": best_cluster == own_cluster,
-    }
+    picture = records.unpacked(row.picture)
+    if row.undoes or row.purpose != records.PLAN or not picture or picture["per_dot"] > 1:
+        return {}
+    owners, groups = picture["owners"], picture["groups"]
+    targets = picture["targets"] or owners
+    dot_of = {each: dot for dot, each in enumerate(picture["dots"])}
+    place: dict[str, Any] = {"method": (picture.get("division") or {}).get("method")}
+    if account in dot_of and (group := groups[dot_of[account]]) >= 0:
+        members = [dot for dot, each in enumerate(groups) if each == group]
+        place["members"] = len(members)
+        place["group"] = [Counter(each[dot] for dot in members).most_common() for each in (owners, targets)]
+    if "window" in plan:
+        own = [sorted(accounts) for accounts in msgspec.json.decode(plan["window"]) if account in accounts]
+        nets = Counter(map(tuple, own)).most_common()
+        place["nets"] = [{"accounts": accounts, "transactions": count} for accounts, count in nets]
+        place["transactions"] = len(own)
+        if own and len(picture["clusters"]) > 1:
+            others = [{targets[dot_of[each]] for each in accounts if each != account} for accounts in own]
+            across = {each: sum(bool(some - {each}) for some in others) for each in picture["clusters"]}
+            place["across"] = across.pop(targets[dot_of[account]])
+            place["least"], place["best"] = min((count, cluster) for cluster, count in across.items())
+    return place
 
 
-async def cross_cluster_counts(account: AccountId) -> tuple[int, int]:
-    """How many recent transactions of ``account`` cross clusters, in the initial and current placement."""
-    traffic = gatherer()
-    await traffic.gather_for(account)
-    sample, placement = await traffic.recent_transactions_of(account), traffic.placement
-
-    def crossing(cluster_of: Callable[[AccountId], object]) -> int:
-        return sum(len(set(map(cluster_of, accounts))) > 1 for accounts in sample.transactions())
-
-    return await asyncio.to_thread(lambda: (crossing(placement.home), crossing(placement.owner)))
-
-
-async def _describe_partners(plan: dict[str, Any], moves: list[Move], index: int) -> list[dict[str, Any]]:
+def _describe_partners(plan: dict[str, Any], moves: list[Move], index: int) -> list[dict[str, Any]]:
     """The most frequent partners of the account in ``moves[index]``, and their clusters when it moves.
 
-    The plan stores the partners only for its first moves. For later moves they come from the current traffic.
+    The plan stores them only for its first moves.
     """
-    account = moves[index].account
     move_index_of = {move.account: move_index for move_index, move in enumerate(moves)}
-    partners: list[tuple[int, int, int]]  # account, number of shared transactions, cluster
-
-    def cluster_at_move_time(partner: AccountId) -> int:
-        if partner not in move_index_of:
-            return gatherer().placement.owner(partner)
-        move_index = move_index_of[partner]
-        return moves[move_index].target if move_index < index else moves[move_index].source
-
-    if index < len(plan.get("partners", ())):
-        partners = [(partner, count, cluster) for partner, count, cluster in plan["partners"][index]]
-    else:
-        traffic = gatherer()
-        await traffic.gather(fresh_s=FRESH_S)
-        sample = await traffic.recent_transactions()
-        partner_counts = await asyncio.to_thread(sample.partners, account - 1, PARTNERS_MAX)
-        partners = [
-            (partner + 1, count, cluster_at_move_time(partner + 1)) for partner, count in partner_counts
-        ]
+    partners = plan["partners"][index] if index < len(plan.get("partners", ())) else ()
     return [
         {
             "account": partner,

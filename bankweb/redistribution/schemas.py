@@ -614,7 +614,7 @@ class MoveReason(Body):
     load: Annotated[int, about("Accesses to the account.")]
     window: int | None  # the number of transactions in the window
     partners: Annotated[list[Document], about("The accounts that it shares most transactions with.")]
-    from_plan: Annotated[bool, about("False if `partners` comes from current traffic, not from the plan.")]
+    from_plan: Annotated[bool, about("False if the plan has not stored `partners`, which is then empty.")]
     load_pct: Annotated[
         list[Document] | None, about("Each cluster's load in percent, before and after the move.")
     ]

@@ -58,7 +58,7 @@ def test_the_map_the_plans_and_an_account_follow_a_redistribution_from_elsewhere
     statement.close()
     page.locator("#plans").scroll_into_view_if_needed()
     expect(page.locator("#plans")).to_contain_text("accounts moved")
-    expect(page.locator("#last-moved")).to_contain_text("The accounts that moved last")
+    expect(page.locator("#last-moved")).to_contain_text("The newest redistribution moved")
     page.get_by_role("link", name="Watch it").click()
     expect_state(page, "result")
     expect(page.get_by_role("button", name="Undo moves")).to_be_visible()

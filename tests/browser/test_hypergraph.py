@@ -1,5 +1,6 @@
 """Every number of a redistribution's story, recounted from the transactions that were sent."""
 
+import json
 import random
 import re
 from collections import Counter
@@ -11,7 +12,7 @@ from playwright.sync_api import Page, expect
 from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
 from tests.browser.map import expect_state, show_state
-from tests.browser.test_consensus import api_get, auth_headers
+from tests.browser.test_consensus import auth_headers
 from tests.browser.test_redistribution import ACCOUNTS, BY_NUMBER, click, shard_map, shown_run, visitor
 
 __all__ = ["visitor"]
@@ -149,10 +150,15 @@ def look_at_an_account(visitor: Visitor, account: int, nets: Counter, final: lis
     expect(page.locator(".map-partners")).to_contain_text(re.compile(rf"^{own.total()} transfers"))
     assert nets_in(page, "map.focus.nets") == own
     page.locator(".map-card").get_by_role("link", name="Why?").click()
-    told = api_get(visitor, f"/api/map/accounts/{account}/")["nets"][:12]
+    stored = json.loads(page.locator(".why-nets script").text_content())
+    assert {frozenset(net["accounts"]): net["transactions"] for net in stored} == own
+    told = stored[:12]
     cuts = [sum(span(net["accounts"], owners) > 1 for net in told) for owners in (BY_NUMBER, final)]
     captions = [re.compile(rf" {len(told)} nets, {cut or 'none'} cut") for cut in cuts]
     expect(page.locator(".why-nets figcaption")).to_have_text(captions)
+    expect(page.locator("#why")).to_contain_text(
+        f"{sum(count for net, count in own.items() if span(net, final) > 1)} of the account's {own.total()} "
+    )
     page.goto(f"/accounts/{account}/")
     page.get_by_role("link", name="Find it on the map").click()
     expect(page.locator(".map-card strong")).to_have_text(f"Account {account}")

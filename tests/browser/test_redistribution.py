@@ -176,6 +176,8 @@ def _ask_why(page: Page, account: int) -> None:
     page.goto(f"/accounts/{account}/")
     page.get_by_role("link", name="Why it moved").click()
     expect(why.locator("h2")).to_have_text(f"Why account {account} moved")
+    expect(page.locator("[data-charts]")).to_be_visible()
+    expect(why.locator("h2")).to_be_in_viewport()
 
 
 def _look_at_the_charts(visitor: Visitor, url: str) -> None:

@@ -10,8 +10,7 @@ BILL = [1, 2, 31, 32]
 
 
 async def test_a_bill_and_its_reverse_are_one_net(site: Site, nodes: Nodes) -> None:
-    from bankweb.redistribution.models import Redistribution
-    from bankweb.redistribution.reasons import cross_cluster_counts, explain_staying
+    from bankweb.redistribution.account_moves import describe_placement
 
     nodes.record([BILL, BILL[::-1]] * 3 + [[1, 3]])
     net = {"accounts": BILL, "transactions": 6}
@@ -24,13 +23,27 @@ async def test_a_bill_and_its_reverse_are_one_net(site: Site, nodes: Nodes) -> N
     told = (await site.get("/api/map/accounts/1/")).json
     assert (told["transactions"], told["nets"]) == (7, [net, {"accounts": [1, 3], "transactions": 1}])
     assert (await site.get("/api/map/accounts/9/")).json["nets"] == []
-    stays = await explain_staying(Redistribution(), 1)
-    assert (stays["transactions"], [row["transactions"] for row in stays["clusters"]]) == (7, [7, 6])
-    assert await cross_cluster_counts(1) == (6, 6)
+    assert "7 with cluster 1, 6 with cluster 2" in await describe_placement(1)
 
     plan = (await site.post(URL, {"traffic": "few"})).json
     picture = (await site.get(f"{URL}{plan['id']}/picture/")).json
     assert (len(picture["ties"]), plan["before"]["window"], picture["cut_nets"]) == (7, 7, [])
+
+
+async def test_later_traffic_does_not_change_why(site: Site, nodes: Nodes) -> None:
+    await site.sign_in()
+    nodes.record([[1, 2, 31]] * 3)
+    plan = (await site.post(URL, {"traffic": "few"})).json
+
+    async def answers() -> list[str]:
+        urls = [f"/redistributions/{plan['id']}/?account={account}" for account in (1, 2, 31, 9)]
+        return [(await site.get(url, token=None, headers={"hx-request": "true"})).text for url in urls]
+
+    first = await answers()
+    assert all('{"accounts": [1, 2, 31], "transactions": 3}' in answer for answer in first[:3])
+    nodes.record([[1, 9], [2, 40], [31, 9]])
+    assert (await site.get("/api/map/accounts/9/")).json["transactions"] == 2
+    assert await answers() == first
 
 
 async def test_the_board_names_the_accounts_that_it_leaves_out_of_a_net(site: Site, nodes: Nodes) -> None:

@@ -516,7 +516,7 @@ async def test_api_and_pages_explain_why_an_account_moved(site: Site, leader: Fa
     assert "<html" not in fragment.text
     staying_page = (await site.get(f"/redistributions/{PLAN_KEY}/?account=14", token=None)).text
     assert "Why account 14 stayed" in staying_page
-    assert "It has had no transactions lately" in staying_page
+    assert "none of the transactions" not in staying_page, "this plan has not stored them"
     unknown_account_page = (await site.get(f"/redistributions/{PLAN_KEY}/?account=99999999", token=None)).text
     assert "the bank has accounts 1 to" in unknown_account_page
 
@@ -553,33 +553,27 @@ async def test_moves_that_a_stopped_plan_did_not_make_are_not_told(site: Site, l
     assert 'data-of="predicted' not in (await site.get("/shards/", token=None)).text
 
 
-async def test_reason_to_stay_counts_partners_in_their_new_cluster(site: Site, leader: FakeLeader) -> None:
+def test_a_place_is_explained_from_the_window_of_the_plan() -> None:
     from bankweb.redistribution import records
     from bankweb.redistribution.models import Redistribution
-    from bankweb.redistribution.reasons import explain_staying
-    from bankweb.redistribution.traffic import gatherer
+    from bankweb.redistribution.reasons import explain_place
 
-    last_account = gatherer().placement.accounts
-    gatherer().traffic.add(1, traffic_report([[1, 2], [1, 2], [1, 3], [1, last_account]], 2**50))
-    own_cluster, other_cluster = gatherer().placement.owner(1), gatherer().placement.owner(last_account)
-
-    def plan_with(moves: list[list[int]]) -> Redistribution:
-        return Redistribution(key=PLAN_KEY, plan=records.packed({"moves": moves}))
-
-    reason = await explain_staying(plan_with([]), 1)
-    assert reason == {
-        "account": 1,
-        "cluster": own_cluster,
-        "clusters": [
-            {"cluster": own_cluster, "transactions": 3},
-            {"cluster": other_cluster, "transactions": 1},
-        ],
-        "transactions": 4,
-        "best": True,
+    picture = {
+        "per_dot": 1,
+        "clusters": [1, 2, 3],
+        "dots": [1, 2, 3, 4, 5],
+        "groups": [0, 0, 0, -1, -1],
+        "owners": [1, 1, 1, 3, 3],
+        "targets": [1, 2, 1, 3, 3],
     }
-    reason = await explain_staying(plan_with([[2, own_cluster, other_cluster, 1, 0, 1, 1]]), 1)
-    assert reason["clusters"][0] == {"cluster": other_cluster, "transactions": 3}
-    assert not reason["best"]
+    row = Redistribution(picture=records.packed(picture))
+    plan = {"window": "[[1, 2], [2, 1], [1, 3], [1, 2, 4], [3, 4]]"}
+    place = explain_place(row, plan, 1)
+    assert place["nets"][0] == {"accounts": (1, 2), "transactions": 2}
+    assert (place["members"], place["group"]) == (3, [[(1, 3)], [(1, 2), (2, 1)]])
+    assert (place["transactions"], place["across"], place["best"], place["least"]) == (4, 3, 2, 2)
+    assert explain_place(row, plan, 5) == {"method": None, "nets": [], "transactions": 0}
+    assert "transactions" not in explain_place(row, {}, 1)
 
 
 async def test_moved_account_is_described_with_its_savings(site: Site, leader: FakeLeader) -> None:

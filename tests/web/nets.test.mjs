@@ -4,9 +4,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { framesOf, layoutOfFrame } from "../../static/js/map/division.js";
+import { frameFigures } from "../../static/js/map/divisionstory.js";
 import { crossing, tiesBetween } from "../../static/js/map/dots.js";
 import { figuresOf } from "../../static/js/map/figures.js";
-import { cornersOf, netsIn, weighed } from "../../static/js/map/nets.js";
+import { cornersOf, examplesOf, netsIn, weighed } from "../../static/js/map/nets.js";
 import { beatsOf } from "../../static/js/map/story.js";
 
 const BOX = { width: 1240, height: 510, unit: 15 };
@@ -86,4 +87,21 @@ test("the forecast's planner is not called FM, whichever of its methods has won"
   };
   assert.match(refining("whole groups", "multilevel"), /FM/);
   for (const winner of ["whole groups", "flat"]) assert.doesNotMatch(refining(winner, "forecast + FM"), /FM/);
+});
+
+test("the whole net that is labelled stands far from the cut one", () => {
+  const owners = [1, 1, 2, 1, 1, 1, 2, 2, 2];
+  const places = [[0, 0], [0, 9], [50, 0], [1, 1], [5, 1], [1, 5], [90, 40], [99, 40], [90, 49]].map(([x, y]) => ({ x, y }));
+  const [cut, near, far] = [[0, 1, 2], [3, 4, 5], [6, 7, 8]].map((ends) => ({ ends }));
+  const examples = (...nets) => examplesOf(nets, owners, (dot) => places[dot]);
+  assert.deepEqual(examples(near, near, cut, far), [cut, far]);
+  assert.deepEqual([examples(near), examples(cut)], [[undefined, near], [cut, undefined]]);
+});
+
+test("a choice that a trial made says so, and counts no moves beside the plan's", () => {
+  const candidates = [["whole groups", 6.9], ["multilevel", 5.5]].map(([method, cut]) => ({ method, cut_pct: cut, moves: 777 }));
+  const division = { ...MULTILEVEL.division, candidates, compared_on: "trial", why: "" };
+  const { caption, frame } = beatsOf({ picture: { ...PICTURE, division }, run: RUN }).findLast(({ kind }) => kind === "divide");
+  assert.match(caption, /trial.*whole groups/);
+  assert.doesNotMatch(JSON.stringify(frameFigures(frame, division)), /777/);
 });

@@ -144,7 +144,7 @@ export class AccountCard extends EventTarget {
     const away = `${count(elsewhere.length)} of ${count(partners.length)} partners elsewhere`;
     if (!this.told?.partners.length) return `In the transfers drawn, ${away}`;
     if (this.told.partner_count > partners.length) return `${count(this.told.partner_count)} partners`;
-    return `${transfers(this.told.transactions)}; ${away}`;
+    return `${transfers(this.told.transactions)} in the last ten minutes; ${away}`;
   }
 
   /** Left and right go by number, and with Shift span a range. Up and down go to a partner. */

@@ -29,23 +29,22 @@ const CAPTIONS = {
   refine: ({ moved }, division) =>
     `${refinerOf(division)} tries single accounts in other clusters, and ${moved ? `moves ${count(moved)}: to lower the cut, spare a move or keep the balance` : "finds no move that pays"}.`,
   settle: ({ moved }) => `The price of a move and the limits of the plan give ${accounts(moved)} another cluster.`,
-  choice: (_, { method, why }) => `The method “${method}” decides. ${why}`,
+  choice: (_, { candidates: [{ method }], why, compared_on: comparedOn }) =>
+    `${comparedOn === "trial" ? "A trial on older transfers" : "The planner"} chose “${method}”. ${why}`,
 };
 
 export const frameCaption = (frame, division) => CAPTIONS[frame.kind](frame, division);
 
-export const frameFacts = (frame, { method, compared_on: comparedOn }) =>
-  frame.kind === "choice" && comparedOn === "trial"
-    ? "compared in a trial, without the newest transfers"
-    : `on paper only · method: ${method}`;
+export const frameFacts = ({ method }) => `on paper only · method: ${method}`;
 
 /** @returns {import("./figures.js").Figures} */
-export function frameFigures(frame, { cut_pct: before, transactions, candidates }) {
+export function frameFigures(frame, { cut_pct: before, transactions, candidates, compared_on: comparedOn }) {
   const meters = [{ was: before, value: frame.cut_pct }];
   if (frame.kind === "choice") {
     const [share, rate] = candidates.map(({ method, cut_pct: cut, moves }, place) => ({
       values: [precisely(cut)],
-      label: `${place ? "not chosen" : "chosen"}: ${method}, ${count(moves)} moves`,
+      // A trial's moves are not those of the plan, which the next beat counts.
+      label: `${place ? "not chosen" : "chosen"}: ${method}, ${comparedOn === "trial" ? "cut in the trial" : `${count(moves)} moves`}`,
     }));
     return { share, rate, meters: candidates.map(({ cut_pct: value }) => ({ was: before, value })) };
   }

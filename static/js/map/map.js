@@ -211,7 +211,7 @@ export class BankMap {
     const scene = { picture, frame, state: "divide", layout, owners, ties, small, labels, sizes: picture.sizes, isUndivided: kind === "contract" };
     this.onMoment?.(Infinity);
     this.view.show(scene, frameFigures(frame, picture.division));
-    text(this.facts, factsOf(content, "divide", 0, frame));
+    text(this.facts, factsOf(content, "divide", 0));
   }
 
   draw() {

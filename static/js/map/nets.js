@@ -61,6 +61,22 @@ export function typical(nets, placeOf) {
   return nets[areas.indexOf(areas.toSorted((a, b) => a - b)[areas.length >> 1])];
 }
 
+export function centreOf(points) {
+  const mean = (axis) => points.reduce((sum, point) => sum + point[axis], 0) / points.length;
+  return { x: mean("x"), y: mean("y") };
+}
+
+/** A typical cut net, and a whole one far from it, so that each has room for its label. Either may be undefined. */
+export function examplesOf(nets, owners, placeOf) {
+  const { cut = [], whole = [] } = Object.groupBy(nets, ({ ends }) => (isCut(ends, owners) ? "cut" : "whole"));
+  const first = typical(cut, placeOf);
+  if (!first) return [first, typical(whole, placeOf)];
+  const taken = [...first.ends.map(placeOf), centreOf(first.ends.map(placeOf))];
+  const room = ({ ends }) => Math.min(...ends.map(placeOf).flatMap((a) => taken.map((b) => Math.hypot(a.x - b.x, a.y - b.y))));
+  const farthest = whole.toSorted((a, b) => room(b) - room(a)).slice(0, Math.ceil(whole.length / 3));
+  return [first, typical(farthest, placeOf)];
+}
+
 /**
  * One rounded shape that reaches `rim` beyond the `points`. A cut net's outline is broken.
  * If it `standsOut`, it pales what lies below.

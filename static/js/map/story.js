@@ -142,7 +142,10 @@ function planCaption({ picture, run }, tense) {
   }
   if (isForBalance(run)) return `This plan only ${tense("evens", "evened")} out the load. ${waiting}`;
   const does = [`${tense("gives", "gave")} each group one cluster`, `${tense("brings", "brought")} the groups together`, `${tense("is", "was")} made`];
-  return `The plan ${byWholeness(picture, picture.targets, does)}. ${waiting}`;
+  const made = `The plan ${byWholeness(picture, picture.targets, does)}`;
+  // The step before has shown the cut of the plan's own transfers, which is another figure.
+  const predicts = picture.division && (run.observed || !run.last_traffic);
+  return predicts ? `${made}, and ${tense("predicts", "predicted")} the cut of new transfers. ${willMove} move.` : `${made}. ${waiting}`;
 }
 
 function failoverCaption(failovers) {
@@ -178,7 +181,7 @@ function resultCaption({ picture, run, batches, drained = [], since, change: clu
   if (run.status === "refused") return refusalCaption(run);
   if (run.status === "failed" || !run.started) return sentence(run.reason ?? `it has ${run.status}`);
   const isMeasured = run.before && !sawNothing(run) && run.observed && picture.verdict !== "few";
-  const change = isMeasured ? `: ${unbroken(`${percent(run.before.cross_shard_pct)} → ${percent(run.observed.cross_shard_pct)}`)} across clusters.` : ".";
+  const change = isMeasured ? `: ${unbroken(`${percent(run.before.cross_shard_pct)} → ${percent(run.observed.cross_shard_pct)}`)} across clusters, as measured.` : ".";
   if (moved < total) return `${run.status === "aborted" ? "Stopped after" : "The bank could move"} ${count(moved)} of ${accounts(total)}${change}`;
   if (run.origin === "rollback") return `${accounts(moved)} went back${change}${stayingSentence(run)}`;
   if (run.purpose === "drain" && run.cluster === clusterChange?.cluster) return clusterChange.text;
@@ -246,14 +249,14 @@ function planFacts({ predicted: { unseen_pct: unseen, paid_after: paidAfter } })
 }
 
 /** The small print beside the phases. */
-export function factsOf(content, state, moved, frame) {
+export function factsOf(content, state, moved) {
   const { picture, run, now } = content;
   const facts = {
     traffic: () => (run?.observing
       ? `${count(run.observing.transactions)} of about ${count(run.observing.needed)} transfers seen`
       : !run && now && presentFacts(content)),
     groups: () => (run?.step === "searching" ? "searching for a plan…" : picture.group_count > 0 && picture.inside_pct !== null && `if no group is split, at most ${percent(100 - picture.inside_pct)} would cross`),
-    divide: () => frameFacts(frame, picture.division),
+    divide: () => frameFacts(picture.division),
     plan: () => planFacts({ ...run, predicted: run.predicted ?? {} }),
     move: () => `${count(moved)} of ${count(run.progress.total)} moved`,
     result: () => run.started && `${count(run.progress.moved)} moved`,

@@ -1,7 +1,7 @@
 /** Draws the transfers of a `MapPicture` (motion.js) between its dots, wherever those are at the moment. */
 
 import { isCut } from "./dots.js";
-import { drawHull, FEW_NETS, typical, weighed } from "./nets.js";
+import { centreOf, drawHull, examplesOf, FEW_NETS, weighed } from "./nets.js";
 import { along } from "./paint.js";
 
 export const TIES_MAX = 420;
@@ -114,19 +114,19 @@ export class TieDrawing {
   /** Many hulls would hide each other, so one cut and one whole net stand for them. Only the traffic has labels. */
   #drawExamples(hulls, alpha) {
     const { paint, scene, box } = this;
-    const [isLabelled, labels] = [scene.state === "traffic", []];
-    for (const [crosses, alike] of Map.groupBy(hulls, ({ ends }) => isCut(ends, scene.owners))) {
-      const pins = this.#drawHull(typical(alike, (dot) => this.marks[dot].seat).ends, {
-        alpha,
-        width: 2.5,
-        standsOut: isLabelled && scene.layout === "traffic",
-      });
-      const label = `a ${crosses ? "cut" : "whole"} net of ${pins.length} accounts`;
-      // One label goes below its hull and the other above, so that they seldom meet.
-      const { x, y, r } = pins.toSorted((a, b) => a.y - b.y).at(crosses ? -1 : 0);
-      labels.push([label, paint.labelBox(label, { x, y, r: crosses ? r + 6 : -r - 6 - 2 * box.unit }, box.unit)]);
-    }
-    if (isLabelled && alpha === 1) for (const label of labels) paint.label(...label);
+    const isLabelled = scene.state === "traffic";
+    const style = { alpha, width: 2.5, standsOut: isLabelled && scene.layout === "traffic" };
+    const examples = examplesOf(hulls, scene.owners, (dot) => this.marks[dot].seat);
+    const [cut, whole] = examples.map((net) => net && this.#drawHull(net.ends, style));
+    if (!isLabelled || alpha < 1) return;
+    const label = (words, { x, y }) => paint.label(words, paint.labelBox(words, { x, y: y - box.unit, r: 0 }, box.unit));
+    if (cut) label(`a cut net of ${cut.length} accounts`, centreOf(cut));
+    if (!whole) return;
+    // A whole net may be too small to write on. Its label stands inwards, away from the cluster's name.
+    const land = this.view.onScreen(this.layout.lands.get(scene.owners[examples[1].ends[0]]));
+    const side = Math.sign(land.y - centreOf(whole).y) || 1;
+    const { x, y, r } = whole.toSorted((a, b) => side * (b.y - a.y))[0];
+    label(`a whole net of ${whole.length} accounts`, { x, y: y + side * (r + 6 + box.unit) });
   }
 
   /** Each is drawn once. A few have their weights written on them. */

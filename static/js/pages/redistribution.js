@@ -48,7 +48,7 @@ export function start(shell) {
   live.addEventListener("content", () => timeline.update(live.content));
   live.map.onMoment = (time) => timeline.chart.showMoment(time);
   startCharts(live, shell.onTheme);
-  const showWhy = () => drawWhy(live.content.picture).catch(reportError);
+  const showWhy = () => drawWhy(live.content.picture);
   live.addEventListener("step", showWhy);
   document.addEventListener("htmx:after:swap", showWhy);
   shell.onTheme(showWhy);

@@ -28,6 +28,8 @@ export class MapFinder {
 
   #list() {
     const { card, menu } = this;
+    // The list would cover a part of the card.
+    card.choose(0);
     const { picture, owners } = card.picture.scene;
     const title = picture.targets ? "The heaviest nets that the plan leaves cut" : "The heaviest nets that are cut";
     text(find("h2", menu), title);

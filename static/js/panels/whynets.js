@@ -1,7 +1,6 @@
-/** The picture of *Why?*: an account's recent nets, under the placements before and after a plan. */
+/** The picture of *Why?*: an account's nets in a plan's window, under the placements before and after it. */
 
 import { find, findAll, show, text } from "../base/dom.js";
-import { read } from "../base/rest.js";
 import { dotNear } from "../map/dots.js";
 import { drawRing, netsIn, tallyOf } from "../map/nets.js";
 import { Paint } from "../map/paint.js";
@@ -9,15 +8,14 @@ import { Paint } from "../map/paint.js";
 /** More would leave no room for the accounts' numbers. */
 const NETS_MAX = 12;
 
-export async function drawWhy(picture) {
+export function drawWhy(picture) {
   const root = find("[data-nets-of]");
   if (!root || !picture?.targets) return;
   const account = Number(root.dataset.netsOf);
-  const told = await read(`map/accounts/${account}/`);
-  if (Number(root.dataset.netsOf) !== account) return;
-  const nets = netsIn(picture, told.nets).slice(0, NETS_MAX);
+  const all = JSON.parse(find("script", root).textContent);
+  const nets = netsIn(picture, all).slice(0, NETS_MAX);
   show(root, nets.length > 0);
-  const which = nets.length < told.nets.length ? "the heaviest " : "";
+  const which = nets.length < all.length ? "the heaviest " : "";
   for (const [index, figure] of nets.length > 0 ? findAll("figure", root).entries() : []) {
     const [frame, caption] = ["ring", "tally"].map((part) => find(`[data-part=${part}]`, figure));
     const owners = [picture.owners, picture.targets][index];
