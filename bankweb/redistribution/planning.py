@@ -43,7 +43,7 @@ The share across of fewer transactions would depend mostly on chance, or on the 
 of one bulk happened to end.
 """
 WINDOW_KEPT_MAX: Final = 50_000
-"""A plan stores a window of up to this many transactions, or of any trial traffic, to explain itself later."""
+"""To explain itself later, a plan stores its trial traffic, or a window of up to this many transactions."""
 MISSES_MAX: Final = 10
 AUTO_WAIT_S: Final = 300.0
 THROUGHPUT_SPAN_S: Final = 5.0
