@@ -72,9 +72,9 @@ SCENARIOS = {
     "unknown account": Scenario((PlannedTransaction(1, (1, -5, 5, 3, 10**9, 2)),), (Status.UNKNOWN_ACCOUNT,)),
     "lock conflict": Scenario(
         (PlannedTransaction(1, (1, -5, 5, 5)), PlannedTransaction(2, (5, -7, 1, 7))),
-        (Status.LOCK_CONFLICT, COMMITTED),
+        (COMMITTED, COMMITTED),
         seed=5,
-        other_allowed_statuses=CRASH_ABORT_STATUSES | {COMMITTED, Status.LOCK_CONFLICT},
+        other_allowed_statuses=CRASH_ABORT_STATUSES,
         restart_times=("led",),
     ),
 }

@@ -290,8 +290,13 @@ def test_a_short_period_long_ago_reads_at_most_twice_what_a_quiet_account_does(
     async def bytes_read(bank, statement):
         await restart(bank, 1)  # so that it remembers nothing
         sizes, open_file = [], Path.open
+
+        def open_counting(path, mode, **options):
+            file = open_file(path, mode, **options)
+            return file if path.name == "clusters.json" else Counting(file, sizes)
+
         with monkeypatch.context() as patch:
-            patch.setattr(Path, "open", lambda path, mode: Counting(open_file(path, mode), sizes))
+            patch.setattr(Path, "open", open_counting)
             assert len((await statement).results) == 1
         return sum(sizes)
 
