@@ -72,7 +72,8 @@ export function examplesOf(nets, owners, placeOf) {
   const first = typical(cut, placeOf);
   if (!first) return [first, typical(whole, placeOf)];
   const taken = [...first.ends.map(placeOf), centreOf(first.ends.map(placeOf))];
-  const room = ({ ends }) => Math.min(...ends.map(placeOf).flatMap((a) => taken.map((b) => Math.hypot(a.x - b.x, a.y - b.y))));
+  const room = ({ ends }) =>
+    Math.min(...ends.map(placeOf).flatMap((a) => taken.map((b) => Math.hypot(a.x - b.x, a.y - b.y))));
   const farthest = whole.toSorted((a, b) => room(b) - room(a)).slice(0, Math.ceil(whole.length / 3));
   return [first, typical(farthest, placeOf)];
 }

@@ -119,7 +119,8 @@ export class TieDrawing {
     const examples = examplesOf(hulls, scene.owners, (dot) => this.marks[dot].seat);
     const [cut, whole] = examples.map((net) => net && this.#drawHull(net.ends, style));
     if (!isLabelled || alpha < 1) return;
-    const label = (words, { x, y }) => paint.label(words, paint.labelBox(words, { x, y: y - box.unit, r: 0 }, box.unit));
+    const label = (words, { x, y }) =>
+      paint.label(words, paint.labelBox(words, { x, y: y - box.unit, r: 0 }, box.unit));
     if (cut) label(`a cut net of ${cut.length} accounts`, centreOf(cut));
     if (!whole) return;
     // A whole net may be too small to write on. Its label stands inwards, away from the cluster's name.
