@@ -282,13 +282,12 @@ class Sealing:
     async def _announce_beginning(
         self, seal: Seal, clusters: Collection[Cluster], answers: Answers, hold_s: float = 0.0
     ) -> str:
-        """Tell the nodes that gave ``answers`` that "begin" is chosen. Returns who is missing, or ""."""
-        members = [node for cluster in clusters for node in cluster.members]
-        if not all(node in answers and answers[node].seal(seal.id) for node in members):
-            # A leader that has missed the seal may still have a lease.
-            await asyncio.sleep(max(answer.lease_ms for answer in answers.values()) / 1e3)
-        start = {"id": seal.id, "hold_ms": 1_000 * hold_s}
-        return self._lacking(clusters, await self.send("begin", dict.fromkeys(answers, start)))
+        """Tell the seal's holders to begin; latecomers follow them. Returns who is missing, or ""."""
+        # A leader that has missed the seal may still have a lease.
+        await asyncio.sleep(max(answer.lease_ms for answer in answers.values()) / 1e3)
+        begun = await self.send("begin", {n: {"id": seal.id, "hold_ms": 1_000 * hold_s} for n in answers})
+        latecomers = [node for node, own in answers.items() if own.votes and own.highest < seal.number]
+        return self._lacking(clusters, [*begun, *latecomers])
 
     async def _withdraw(self, seal: Seal, nodes: Collection[NodeId]) -> list[NodeId]:
         """Tell ``nodes`` that "withdraw" is chosen. Returns those that did not confirm."""

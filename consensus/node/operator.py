@@ -518,8 +518,6 @@ class CommandHandler:
         new = with_vote(node.standing, self._checked_seal(args), args.ballot, args.choice)
         if new is None:
             raise CommandError("this node has lost its disk, or another command interfered")
-        if new.seals != node.folder.seals:
-            node.folder.discard_uploads()  # without the seal, an upload may be incomplete
         node.store_seals(new)
         return self._formation(args, wire)
 

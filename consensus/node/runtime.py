@@ -51,7 +51,7 @@ from consensus.protocol.messages.client import (
     Submit,
 )
 from consensus.protocol.messages.control import FEATURE_LEVEL, Place, Welcome
-from consensus.protocol.messages.paxos import PreVote
+from consensus.protocol.messages.paxos import LearnerReply, PreVote
 from consensus.protocol.seals import Role, Seal, Standing, role_in, with_withdrawal
 from consensus.protocol.topology import Node as Address
 from consensus.protocol.topology import Topology
@@ -175,6 +175,7 @@ class Node:
         self.incarnation = stored_state.recovered.incarnation
         self._has_first_state = stored_state.recovered.bootstrap
         replica, context = engine.replica, engine.replica.ctx
+        replica.paxos.learner.withdrawn = self.withdrawn
         members = partial(self._history_peers, context.cluster.id, context.others)
         self._filling = Filling(engine.history, context.others, members)
         self.inheritance = Inheritance(replica, engine.history, self.folder.files, self._history_peers)
@@ -506,6 +507,10 @@ class Node:
     def peer_frame(self, node: NodeId, incarnation: int, messages: list[Any]) -> None:
         if self._is_halted or (not incarnation and self._seeks_its_bank()):
             return
+        if self.replica.acceptor.learner:  # it stores withdrawals before an answer lets it vote again
+            for answer in (each for each in messages if type(each) is LearnerReply):
+                for id, number in answer.withdrawn.items():
+                    self.withdraw(id, number)
         if incarnation != self.incarnation:  # if it is higher, the sender's Welcome says what to do
             self._node_counters["frames_stale"] += 1
             return
@@ -707,6 +712,7 @@ class Node:
         except StorageError as error:
             self.disk_failed(error)
             raise
+        self.replica.paxos.learner.withdrawn = self.withdrawn
         self._halt_or_resume()
 
     def hear_of(

@@ -48,8 +48,6 @@ class Seal(msgspec.Struct, frozen=True, order=True):
     """
     is_voted_on: bool = False
     """False in a seal of release 0.12 or earlier, whose command began without a vote."""
-    is_late: bool = False
-    """Whether this node had missed the seal, and took it only when it accepted "begin"."""
 
 
 class Vote(msgspec.Struct, frozen=True, order=True):
@@ -153,8 +151,8 @@ def role_in(own: Standing, number: int, id: str, is_from_own_voter: bool) -> Rol
         return None
     if own.vote(id).is_withdrawn:  # up to release 0.12, a node could begin without a vote
         return None
-    if seal := own.seal(id):
-        return "latecomer" if seal.is_late else "voter"
+    if own.seal(id):
+        return "voter"
     if not is_from_own_voter:
         return None
     return "latecomer" if own.votes and id else "learner"
@@ -167,18 +165,15 @@ def with_vote(own: Standing, seal: Seal, ballot: int, choice: Choice | None) -> 
     """A node's standing once it has promised ``ballot``, and accepted ``choice`` if one is given.
 
     Returns None if it refuses. A learner may have forgotten a vote, so it takes part only if it holds the
-    seal, which it got before any vote. A node that accepts "begin" is sealed until it learns the choice. So
-    while such a vote may count, no other member that has lost its disk can become a voter again.
+    seal, which it got before any vote.
     """
-    vote, is_held = own.vote(seal.id), bool(own.seal(seal.id))
-    remembers = (own.votes or is_held) and own.incarnation < seal.number
+    vote = own.vote(seal.id)
+    remembers = (own.votes or own.seal(seal.id)) and own.incarnation < seal.number
     if not remembers or vote.is_withdrawn or ballot < vote.promised:
         return None
     vote = replace(vote, number=seal.number, promised=ballot)
     if choice is not None:
         vote = replace(vote, accepted=ballot, choice=choice)
-    if choice == "begin" and not is_held:
-        own = replace(own, seals=(*own.seals, replace(seal, has_upload=False, is_late=True)))
     return _having(own, vote)
 
 

@@ -21,7 +21,7 @@ Uploads, leases and the seals of release 0.12 are left out. ``list_search.py`` c
 
 from collections.abc import Callable, Collection, Hashable, Iterator, Mapping
 from enum import IntEnum, auto
-from functools import cache
+from functools import cache, reduce
 from itertools import combinations, permutations
 from typing import Any, Final, Literal, NamedTuple
 
@@ -34,7 +34,17 @@ from consensus.protocol.types import NodeId, majority
 from consensus.simulation.breadth_first import BreadthFirstSearch, Found, Step
 from consensus.simulation.small_world import ViolationError
 
-SAFEGUARDS: Final = ("ticket", "vote-ticket", "quorum", "confirm", "vote", "promise", "lives", "gossip")
+SAFEGUARDS: Final = (
+    "ticket",
+    "vote-ticket",
+    "quorum",
+    "confirm",
+    "vote",
+    "promise",
+    "lives",
+    "gossip",
+    "tell",
+)
 """The steps and checks outside ``protocol/seals.py`` that a search can leave out, to show their need."""
 _SILENT: Final = Standing(-1, votes=False)
 _NOBODY: Final = -1
@@ -249,11 +259,10 @@ class SealSearch(BreadthFirstSearch[State]):
         """The last cluster tells the others that it retires, in Welcomes that carry its withdrawals too."""
         if self._scope.retires and len(list(self._serving(state))) == len(self._members):
             retiring = [state.nodes[me].host.own for me in self._members[-1]]
-            withdrawn = [vote for own in retiring for vote in own.seal_votes if vote.is_withdrawn]
             for me, node in enumerate(state.nodes):
                 own = _SILENT if me in self._members[-1] else node.host.own
-                for vote in withdrawn if own.votes and not own.seals and self._without != "gossip" else ():
-                    own = seals.with_withdrawal(own, vote.id, vote.number)
+                if own.votes and not own.seals and self._without != "gossip":
+                    own = reduce(_with_withdrawals_of, retiring, own)
                 state = self._stored(state, me, own) if own != node.host.own else state
             yield state
 
@@ -342,10 +351,13 @@ class SealSearch(BreadthFirstSearch[State]):
         node = state.nodes[me]
         own = node.host.own
         if own.votes and not (own.seals or node.host.is_replaced) and node.told_learner != own.incarnation:
-            for learner in (state.nodes[other].host for other in self._members[node.cluster]):
+            for other in self._members[node.cluster]:
+                learner = state.nodes[other].host
                 if not learner.own.votes and learner.own.incarnation == own.incarnation:
                     host = replace(node.host, knows_life=node.host.knows_life or learner.knows_life)
-                    yield _with_node(state, me, told_learner=own.incarnation, host=host)
+                    then = _with_node(state, me, told_learner=own.incarnation, host=host)
+                    told = learner.own if self._without == "tell" else _with_withdrawals_of(learner.own, own)
+                    yield then if told == learner.own else self._stored(then, other, told)
 
     def _votes_again(self, state: State, me: NodeId) -> Iterator[State]:
         """A learner needs an answer from every other member (rule 10 of docs/protocol/paxos.md).
@@ -459,6 +471,12 @@ class SealSearch(BreadthFirstSearch[State]):
 def _begun(own: Standing, seal: Seal, role: seals.Role) -> Standing:
     later = tuple(vote for vote in own.seal_votes if vote.number > seal.number)
     return Standing(seal.number, role != "learner", seal_votes=later, begun_by=seal.id)
+
+
+def _with_withdrawals_of(own: Standing, peer: Standing) -> Standing:
+    for vote in peer.seal_votes:
+        own = seals.with_withdrawal(own, vote.id, vote.number) if vote.is_withdrawn else own
+    return own
 
 
 def _is_wiped(node: Node) -> bool:

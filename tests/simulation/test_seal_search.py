@@ -36,7 +36,7 @@ def test_the_rules_hold(scope):
 
 @pytest.mark.parametrize(
     "safeguard",
-    [pytest.param(name, marks=pytest.mark.deep if name in SLOW else pytest.mark.long) for name in SAFEGUARDS],
+    [pytest.param(name, marks=pytest.mark.deep if name in SLOW else pytest.mark.long) for name in WITHOUT],
 )
 def test_each_step_is_needed(safeguard):
     scope, violation = WITHOUT[safeguard]
@@ -65,11 +65,6 @@ def a_learner_counts_towards_a_quorum(members, standings):
 def a_learner_votes_without_the_seal(own, *given):
     new = with_vote(replace(own, votes=True), *given)
     return new and replace(new, votes=own.votes)
-
-
-def a_node_accepts_without_stopping(own, *given):
-    new = with_vote(own, *given)
-    return new and replace(new, seals=own.seals)
 
 
 def a_withdrawal_is_not_stored(own, id, number):
@@ -112,28 +107,29 @@ def test_each_rule_is_needed(rule, mutation, scope, violation, monkeypatch):
     assert found and violation in found
 
 
-def walk_to_a_forgotten_withdrawal(search):
-    """Node 1 accepts "begin" without the seal. Ballot 2 withdraws it, and two acceptors forget that."""
-    rounds = {"reset 1": [2, 6], "unseal 2": [1, 2, 3, 6, 0] * 2 + [1], "unseal 3": [3, 4, 5, 0] * 3}
+def walk_to_a_forgotten_withdrawal(search, is_accept_late):
+    """Node 1 accepts "begin" without the seal. Ballot 2 withdraws it, and two acceptors lose their disks."""
+    rounds = {"reset 1": [2, 6], "unseal 2": [1, 2, 3, 6, 0] * 2, "unseal 3": [3, 4, 5, 0] * 3}
     steps = [(n, f"{'answers' if n else 'goes on'} ({who})") for who, nodes in rounds.items() for n in nodes]
     steps += [(node, "learns the choice (reset 1)") for node in (2, 3, 4, 5)]
     for lost in (3, 4):
         told = [(node, "tells the learner") for node in range(1, 6) if node != lost]
         steps += [(lost, "loses its disk"), *told, (lost, "votes again")]
+    accept_at = len(steps) if is_accept_late else steps.index((3, "answers (unseal 3)"))
+    steps.insert(accept_at, (1, "answers (unseal 2)"))
     state = search._first_state()
     for step in (Step(node, name, False) for node, name in steps):
-        if step not in search._possible_steps(state):
-            return step[:2]
+        assert step in search._possible_steps(state)
         search._check(state := search._after(state, step), step.node)
-    return None
 
 
-def test_a_node_that_accepts_to_begin_must_stop(monkeypatch):
+@pytest.mark.parametrize("is_accept_late", [False, True])
+def test_a_learner_must_be_told_of_withdrawals(is_accept_late, monkeypatch):
     """That takes a cluster of five and a second one, which is too much to search."""
+    assert set(SAFEGUARDS) - set(WITHOUT) == {"tell"}
     voter = seals.Standing(1, votes=True)
     scope = Scope(((voter,) * 5, (voter,)), ("reset", "unseal", "unseal"), losses=2, is_confirmed=True)
     monkeypatch.setitem(SCOPES, "six", scope)
-    assert walk_to_a_forgotten_withdrawal(SealSearch("six")) == (1, "tells the learner")
-    monkeypatch.setattr(seals, "with_vote", a_node_accepts_without_stopping)
+    walk_to_a_forgotten_withdrawal(SealSearch("six"), is_accept_late)
     with pytest.raises(ViolationError, match=OPPOSITE):
-        walk_to_a_forgotten_withdrawal(SealSearch("six"))
+        walk_to_a_forgotten_withdrawal(SealSearch("six", without="tell"), is_accept_late)

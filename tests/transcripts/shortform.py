@@ -64,7 +64,7 @@ def _format_field(struct: Message, field: str, value: Any) -> str:
         return str(value) if field == "ballot" else f"{label}={value}"
     if field in ("owners", "minority", "serial", "canary", "only_here", "strayed") and not value:
         return ""
-    if type_name == "LearnerReply" and field in ("process", "watermark", "last"):
+    if type_name == "LearnerReply" and field in ("process", "withdrawn"):
         return ""
     if field == "ask":
         return "ask" if value else ""

@@ -7,6 +7,7 @@ from contextlib import suppress
 from dataclasses import replace
 from unittest import mock
 
+import msgspec
 import pytest
 
 from consensus.backups import restoring
@@ -14,6 +15,7 @@ from consensus.cli.replace import with_node_replaced
 from consensus.client import formation
 from consensus.client.admin_client import AdminClient
 from consensus.client.sealing import UnconfirmedError
+from consensus.node.runtime import Node
 from consensus.protocol.topology_hosts import with_new_cluster
 from tests.virtual.bank import on_virtual_bank, until
 from tests.virtual.test_history_backups import named
@@ -119,6 +121,25 @@ async def test_a_withdrawal_outlives_every_disk(bank):
         for node, name, arguments in late:
             assert not await admin.ask_one(node, name, **arguments), "a node has accepted a late proposal"
     assert await has_kept_the_payment(bank)
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@on_virtual_bank(THREE)
+async def test_a_learner_knows_the_withdrawals_before_it_votes_again(bank, restarts):
+    await accept_only_at(bank, [])
+    assert await unseal(bank) == ["withdraw"]
+    for node in (1, 2) if restarts else ():
+        bank.kill(node), bank.start(node)
+    await bank.healthy()
+    follow = Node.follow
+
+    def follow_without_withdrawals(node, welcome):
+        follow(node, msgspec.structs.replace(welcome, withdrawn={}))
+
+    with mock.patch.object(Node, "follow", follow_without_withdrawals):
+        await lose_disk(bank, 3)
+        await until(lambda: bank.nodes[3].standing.votes)
+        assert bank.nodes[3].withdrawn == bank.nodes[1].withdrawn != {}
 
 
 @on_virtual_bank(THREE)

@@ -59,6 +59,8 @@ class Learner:
         """When to send the next query; 0 if none is due."""
         self.reason = ""
         """Why the node does not vote yet, for the status page."""
+        self.withdrawn: dict[str, int] = {}
+        """The withdrawn seals that this node tells a learner. The node's runtime stores them."""
         self._nonce = self._process = ctx.draw()
         self._answers: dict[NodeId, LearnerReply] = {}
         self._previous_round: dict[NodeId, tuple[int, bool]] = {}
@@ -101,6 +103,7 @@ class Learner:
             leading_round,
             self.lives.known,
             self._process,
+            self.withdrawn,
         )
         self.ctx.send((sender,), reply, after=self.ctx.position)
 

@@ -202,6 +202,7 @@ class LearnerReply(Message, tag=17):
     * ``round``: the sender's last heartbeat round if it leads in the ballot ``promised``; otherwise 0.
     * ``lives``: those of the replaced members, which the learner may have lost with its disk.
     * ``process``: a random number that changes when the sender restarts.
+    * ``withdrawn``: the withdrawn seals, as in a Welcome. The learner may have forgotten its vote on one.
     """
 
     nonce: int
@@ -210,6 +211,7 @@ class LearnerReply(Message, tag=17):
     round: int = 0
     lives: dict[int, int] = msgspec.field(default_factory=dict)
     process: int = 0
+    withdrawn: dict[str, int] = msgspec.field(default_factory=dict)
 
 
 class IndexQuery(Message, tag=18):
