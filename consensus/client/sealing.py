@@ -326,6 +326,8 @@ class Sealing:
             missing = await self._withdraw(seal, answers)
             return Settled(seal, choice, self._describe(missing) if missing else "")
         silent = [node for node in members if node not in answers]
+        if not any(answer.incarnation for answer in answers.values()):  # empty nodes do not vote
+            return Settled(seal, None, "no node that answers has data to keep; run that command again")
         obstacle = "too many nodes have lost their disks, or another command has interfered"
         return Settled(seal, None, self._describe(silent) if silent else obstacle)
 

@@ -252,6 +252,16 @@ async def test_init_names_the_nodes_to_empty_if_a_later_restore_has_left_their_s
     assert await has_kept_the_payment(bank)
 
 
+@on_virtual_bank(replace(THREE, init=True))
+async def test_unseal_says_to_repeat_a_first_init_that_has_sealed_one_node(bank):
+    await asyncio.sleep(0.5)
+    with losing("seal", [2, 3]), losing("unseal", [1]), pytest.raises(formation.FormationError):
+        await formation.form(bank.topology, bank.secret)
+    (obstacle,) = await unseal(bank)
+    assert "run that command again" in obstacle and "disks" not in obstacle
+    assert await formation.form(bank.topology, bank.secret) and await pays(bank)
+
+
 async def as_in_release_0_12(bank, begun):
     """Every node was sealed, and ``begun`` have begun without a vote. The nodes are stopped."""
     seal = await leave_seals(bank, [1, 2, 3])
