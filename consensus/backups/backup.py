@@ -7,7 +7,8 @@ undecided at the cut. The backup also holds the history up to that cut (``backup
 
 import asyncio
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -61,17 +62,14 @@ async def save(
     """
     with backup_archive.drafted(path) as draft:
         async with fleet.exclusive("A backup"):
-            topology = fleet.topology
-            accounts, balance = topology.accounts, topology.initial_balance
-            cut, streams = await _capture(fleet, topology, report)
-            made_at = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
-            heirs = {str(cluster.id): topology.heir_of(cluster.id) for cluster in topology.retired}
-            metadata = Backup(
-                made_at, accounts * balance, accounts, balance, backup_file.account_ranges(topology), heirs
-            )
-            last_slots, account_count = await asyncio.to_thread(_prove, path, metadata, cut, streams)
-            backup_file.write(draft, metadata, cut, streams)
-            del streams
+            save_states = partial(_save_states, fleet, path, draft, report)
+            down = await _added_and_down(fleet)
+            try:
+                metadata, cut, last_slots, account_count = await save_states(without=down)
+            except TornError:
+                if not down:
+                    raise
+                metadata, cut, last_slots, account_count = await save_states(without=())
             if history:
                 await backup_history.save(fleet, cut, last_slots, draft, report)
             if lack := await site_books.save(site, draft, report) if site else "":
@@ -79,8 +77,42 @@ async def save(
     return Saved(metadata, account_count, path, lack)
 
 
+async def _added_and_down(fleet: AdminClient) -> list[ClusterId]:
+    """The clusters without a working majority that began without accounts, and have inherited nothing."""
+    heirs = {cluster.retired_into for cluster in fleet.topology.retired}
+    added = [each for each in fleet.topology.clusters if each.begins_empty and each.id not in heirs]
+    statuses = await fleet.statuses(node for each in added for node in each.members)
+    return [each.id for each in added if len(_working(each, statuses)) < majority(len(each.members))]
+
+
+async def _save_states(
+    fleet: AdminClient,
+    path: Path,
+    draft: backup_archive.Draft,
+    report: Report,
+    without: Collection[ClusterId],
+) -> tuple[Backup, Cut, dict[ClusterId, Slot], int]:
+    """Add the states to ``draft``, as if the clusters ``without`` had yet to be added to the bank.
+
+    Raises TornError if one of those may have had an account. The last two results are those of ``_prove``.
+    """
+    topology = fleet.topology.with_clusters(each for each in fleet.topology.listed if each.id not in without)
+    accounts, balance = topology.accounts, topology.initial_balance
+    cut, streams = await _capture(fleet, topology, report, without)
+    made_at = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+    heirs = {str(cluster.id): topology.heir_of(cluster.id) for cluster in topology.retired}
+    metadata = Backup(
+        made_at, accounts * balance, accounts, balance, backup_file.account_ranges(topology), heirs
+    )
+    last_slots, account_count = await asyncio.to_thread(_prove, path, metadata, cut, streams, without)
+    backup_file.write(draft, metadata, cut, streams)
+    for cluster in without:
+        report(f"Cluster {cluster} is down. It has never had an account, so the backup does without it.")
+    return metadata, cut, last_slots, account_count
+
+
 async def _capture(
-    fleet: AdminClient, topology: Topology, report: Report
+    fleet: AdminClient, topology: Topology, report: Report, without: Collection[ClusterId]
 ) -> tuple[Cut, dict[ClusterId, bytes]]:
     sources: dict[ClusterId, list[NodeId]] = {}
     banks: set[str] = set()
@@ -100,6 +132,7 @@ async def _capture(
         before=request_snapshots,
         timeout_s=CUT_TIMEOUT_S,
         ahead=CUTS_AHEAD,
+        without=without,
     )
     streams = {}
     for number, (cluster_id, nodes) in enumerate(sources.items(), 1):
@@ -132,7 +165,7 @@ async def _request_snapshots(fleet: AdminClient, nodes: list[NodeId], cut_number
 
 
 def _prove(
-    path: Path, metadata: Backup, cut: Cut, streams: dict[ClusterId, bytes]
+    path: Path, metadata: Backup, cut: Cut, streams: dict[ClusterId, bytes], without: Collection[ClusterId]
 ) -> tuple[dict[ClusterId, Slot], int]:
     """Check that the states which the nodes sent are intact, and form a whole bank at one cut.
 
@@ -146,11 +179,17 @@ def _prove(
         except ValueError as error:
             raise BackupError(f"{name} is damaged: {error}. {path} was not written") from error
     contents = Contents(metadata, cut, states)
-    if faults := contents.faults():
+    lacks = [f"it lacks cluster {each}" for each in without if folding.may_have_given_accounts(each, states)]
+    if faults := contents.faults() + lacks:
         raise TornError(
             f"{name} is not this topology's bank at one moment: {'; '.join(faults)}. {path} was not written"
         )
     return {own: log.last_slot for own, log in folding.logs_in(states).items()}, contents.last_account
+
+
+def _working(cluster: Cluster, statuses: dict[NodeId, dict[str, Any]]) -> list[NodeId]:
+    up = [node for node in cluster.members if node in statuses and statuses[node]["state"] == "up"]
+    return [node for node in up if statuses[node]["role"] in ("follower", "leader")]
 
 
 def _choose_sources(cluster: Cluster, statuses: dict[NodeId, dict[str, Any]]) -> list[NodeId]:
@@ -159,13 +198,7 @@ def _choose_sources(cluster: Cluster, statuses: dict[NodeId, dict[str, Any]]) ->
     A whole majority is chosen, because a node may be cut off without knowing it. At least one node of any
     majority takes part in the snapshot.
     """
-    candidates = [
-        node
-        for node in cluster.members
-        if node in statuses
-        and statuses[node]["state"] == "up"
-        and statuses[node]["role"] in ("follower", "leader")
-    ]
+    candidates = _working(cluster, statuses)
     if not candidates:
         raise BackupError(
             f"cluster {cluster.id} has no node that is up; start its nodes and repeat the command"

@@ -63,9 +63,12 @@ def needs_folding(contents: Contents, topology: Topology) -> bool:
 
     They must if the bank and the backup differ in which clusters have retired into which, or if a cluster was
     in the middle of retiring at the backup. Such a cluster serves again after the restore, unless the bank
-    has retired it since.
+    has retired it since. They must also if a batch was bound for a cluster that the backup has left out.
     """
     metadata = contents.metadata
+    batches = (batch for state in contents.states.values() for batch in state.moves.batches.values())
+    if any(str(batch.destination) not in metadata.clusters for batch in batches):
+        return True
     has_other_heir = any(topology.heir_of(id) != metadata.heir_of(id) for id in map(int, metadata.clusters))
     return has_other_heir or any(state.moves.last_batch for state in contents.states.values())
 
@@ -197,6 +200,17 @@ def _epochs(states: Iterable[BankState]) -> dict[AccountId, int]:
         claims += (each for each in zip(state.accounts.ids, state.accounts.epochs, strict=True) if all(each))
         claims += ((account, forward.epoch) for account, forward in state.moves.forwards.items())
     return dict(sorted(claims))
+
+
+def may_have_given_accounts(cluster: ClusterId, others: States) -> bool:
+    """Whether an account of the ``others`` may once have been in ``cluster``, which began without accounts.
+
+    It would have moved twice. The cluster that took it remembers its source, until it retires or is folded.
+    """
+    states = others.values()
+    may_have_forgotten = any(state.retired or state.origin.ancestors for state in states)
+    is_source = any(cluster in state.moves.moves_below for state in states)
+    return (is_source or may_have_forgotten) and max(_epochs(states).values(), default=0) >= 2
 
 
 def _take_sessions(state: BankState, own: ClusterId, sources: Mapping[ClusterId, BankState]) -> None:

@@ -159,7 +159,8 @@ def _unformed_cluster(file: Topology, sealing: Sealing, answers: Answers) -> Clu
             return cluster
         if not any(not seal.joins for answer in own for seal in answer.seals):  # they would follow the others
             raise FormationError(
-                f"the nodes of cluster {cluster.id} have no data, but the bank exists: restore a backup"
+                f"the nodes of cluster {cluster.id} have no data, but the bank exists: restore a backup. If "
+                "that cluster has never had an account, stop paying and take a new backup first"
             )
     for cluster in file.clusters:
         if is_unused(cluster, bank.listed):

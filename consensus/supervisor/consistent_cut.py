@@ -15,7 +15,7 @@ import asyncio
 import math
 import time
 from bisect import bisect_right
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
 from typing import Any, Final, NamedTuple
 
 from consensus.client.admin_client import Ask, Status
@@ -100,6 +100,7 @@ async def take_cut(
     before: Callable[[int], Awaitable[None]] | None = None,
     timeout_s: float = CUT_TIMEOUT_S,
     ahead: int = 0,
+    without: Collection[ClusterId] = (),
 ) -> BankCut:
     """Take a new cut, and count the money. It holds every transfer that was acknowledged before this call.
 
@@ -112,6 +113,7 @@ async def take_cut(
         before: called with the number of the cut before any cluster takes it.
         timeout_s: the time limit for the cut of a small bank, and for each page of accounts.
         ahead: how many cut numbers to skip.
+        without: serving clusters that ``topology`` lacks. The caller proves that they never had an account.
 
     Raises:
         CutError: the cut timed out, every attempt was superseded by another cut or a reset, or
@@ -124,14 +126,14 @@ async def take_cut(
         try:
             async with asyncio.timeout(timeout_s) as limit:
                 last_cuts = await _last_cuts(clusters, ask, nodes, pending_clusters)
-                _require_all_that_serve(topology, last_cuts)
+                _require_all_that_serve(topology, last_cuts, without)
                 opened = max(last.opened for last in last_cuts)
                 limit.reschedule((limit.when() or 0) + opened // ACCOUNTS_PER_SECOND)
                 node_reports = await _attempt_cut(
                     clusters, ask, nodes, before, pending_clusters, ahead, last_cuts
                 )
                 afterwards = await _last_cuts(clusters, ask, nodes, pending_clusters)
-            _require_all_that_serve(topology, afterwards)
+            _require_all_that_serve(topology, afterwards, without)
             _require_unchanged(node_reports, afterwards)
             pages = _read_accounts(node_reports, ask, timeout_s)
             rows = [row async for page in pages for row in page] if accounts else None
@@ -186,14 +188,16 @@ async def _attempt_cut(
     return node_reports
 
 
-def _require_all_that_serve(topology: Topology, leaders: list[_LastCut]) -> None:
+def _require_all_that_serve(
+    topology: Topology, leaders: list[_LastCut], without: Collection[ClusterId]
+) -> None:
     """Raise CutError if the bank has a serving cluster that ``topology`` lacks, so a snapshot would miss it.
 
     The ``leaders`` may disagree, since news of an added or retired cluster takes time to spread. So a cluster
     counts as serving if any leader lists it. The exception is a cluster that both ``topology`` and at least
     one leader know as retired. ``topology`` alone is not believed, because a reset can undo a retirement.
     """
-    views = [set(leader.serving) for leader in leaders]
+    views = [set(leader.serving).difference(without) for leader in leaders]
     retired = {each.id for each in topology.retired if any(each.id not in view for view in views)}
     if missed := set[ClusterId]().union(*views) - retired - topology.cluster_by_id.keys():
         raise CutError(f"the bank has just gained {numbered('cluster', missed)}; try again")

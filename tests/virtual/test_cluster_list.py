@@ -1,20 +1,25 @@
 """The bank knows its own clusters, and all follow its list as they run (docs/protocol/cluster-list.md)."""
 
 import asyncio
+from contextlib import suppress
+from itertools import pairwise
 
 import pytest
 
+from consensus.backups import backup, backup_file, folding
 from consensus.client import formation
 from consensus.client.admin_client import AdminClient
 from consensus.client.bank import BankClient
 from consensus.client.errors import OperatorError
 from consensus.client.formation import FormationError
+from consensus.client.retirement import retire_drained
 from consensus.client.sealing import Sealing, UnconfirmedError
 from consensus.protocol.seals import Seal
 from consensus.protocol.topology_hosts import with_new_cluster
 from consensus.supervisor import audit
+from consensus.supervisor.consistent_cut import CutError
 from tests.virtual.bank import Setup, on_virtual_bank, until
-from tests.virtual.test_restores import restore, save
+from tests.virtual.test_restores import quiet, restore, save
 from tests.virtual.test_seals import has_kept_the_payment, losing, pays, reset
 
 pytestmark = pytest.mark.long
@@ -140,6 +145,49 @@ async def test_init_does_not_form_a_drained_cluster_anew_that_has_lost_its_disks
         bank.kill(node), bank.wipe(node), bank.start(node)
     with pytest.raises(FormationError, match=r"cluster 2 have no data.*restore a backup"):
         await init(bank)
+
+
+@pytest.mark.parametrize("has_begun", [False, True])
+@on_virtual_bank(Setup(clusters=2, nodes=1, accounts=10))
+async def test_a_cluster_that_dies_before_its_first_account_costs_no_payment(bank, has_begun):
+    await move(bank, 1, 2, 3)
+    await move(bank, 2, 1, 3)
+    former = await start_new(bank, 3)
+    with losing("begin", [] if has_begun else [3, 4, 5]), suppress(FormationError):
+        await init(bank)
+    assert await pays(bank)
+    for node in (3, 4):
+        bank.kill(node), bank.wipe(node)
+    await save(bank)
+    bank.start(3), bank.start(4)
+    async with bank.admin() as admin:
+        await admin.call(1, "move", plan="02", part=0, to=3, accounts=[5])
+    await asyncio.sleep(1)
+    await save(bank)
+    in_a_new_bank = folding.first_states(backup_file.read(bank.folder / "backup"), former)
+    assert bank.leader(1).replica.machine.state.moves.batches and not in_a_new_bank[1].moves.batches
+    await restore(bank)
+    await bank.healthy()
+    await move(bank, 1, 3, 3, "03")
+    assert await has_kept_the_payment(bank)
+
+
+@pytest.mark.parametrize("past", ["owns", "gave back", "gave to a retired cluster", "inherited"])
+@on_virtual_bank(ONE)
+async def test_no_backup_leaves_out_a_cluster_that_has_had_something(bank, past):
+    await add(bank, 1, 1)
+    await bank.healthy()
+    await save(bank)  # account 1 is empty now, so the total does not show that it is missing
+    owners = {"owns": [1, 2], "gave back": [1, 2, 1], "inherited": []}.get(past, [1, 2, 3, 1])
+    for source, to in pairwise(owners):
+        await move(bank, source, to, 1)
+    if heir := {"gave to a retired cluster": 1, "inherited": 2}.get(past):
+        async with bank.admin() as admin:
+            await retire_drained(admin, 3, heir)
+    bank.kill(2)
+    async with bank.admin() as admin:
+        with pytest.raises(CutError, match="cluster 2"):
+            await backup.save(admin, bank.folder / "backup", quiet)
 
 
 @pytest.mark.parametrize("step", ["seal", "enrol", "begin"])
