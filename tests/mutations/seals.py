@@ -92,6 +92,10 @@ def a_welcome_tells_no_withdrawals(patch):
     patch.setattr(runtime.Node, "withdrawn", {})
 
 
+def a_learner_overlooks_withdrawals(patch):
+    patch.setattr(runtime, "LearnerReply", None)
+
+
 def seals_are_only_in_memory(patch):
     patch.setattr(
         NodeFolder,

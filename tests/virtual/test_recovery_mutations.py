@@ -246,6 +246,11 @@ DETECTIONS = [
         "stays sealed",
     ),
     (
+        seals.a_learner_overlooks_withdrawals,
+        partial(choices.test_a_learner_knows_the_withdrawals_before_it_votes_again, restarts=False),
+        "has forgotten",
+    ),
+    (
         seals.a_stored_change_counts,
         listing.test_no_cluster_begins_before_its_addition_counts_and_a_reset_may_drop_it,
         "DID NOT RAISE",

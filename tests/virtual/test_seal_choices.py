@@ -139,7 +139,7 @@ async def test_a_learner_knows_the_withdrawals_before_it_votes_again(bank, resta
     with mock.patch.object(Node, "follow", follow_without_withdrawals):
         await lose_disk(bank, 3)
         await until(lambda: bank.nodes[3].standing.votes)
-        assert bank.nodes[3].withdrawn == bank.nodes[1].withdrawn != {}
+        assert bank.nodes[3].withdrawn == bank.nodes[1].withdrawn != {}, "a voter has forgotten it"
 
 
 @on_virtual_bank(THREE)
@@ -255,7 +255,7 @@ async def test_init_names_the_nodes_to_empty_if_a_later_restore_has_left_their_s
 @on_virtual_bank(replace(THREE, init=True))
 async def test_unseal_says_to_repeat_a_first_init_that_has_sealed_one_node(bank):
     await asyncio.sleep(0.5)
-    with losing("seal", [2, 3]), losing("unseal", [1]), pytest.raises(formation.FormationError):
+    with losing("seal", [2, 3]), losing("unseal", bank.nodes), pytest.raises(formation.FormationError):
         await formation.form(bank.topology, bank.secret)
     (obstacle,) = await unseal(bank)
     assert "run that command again" in obstacle and "disks" not in obstacle
