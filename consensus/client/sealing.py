@@ -270,7 +270,7 @@ class Sealing:
         lose its disk and vote again before the next node is sealed.
         """
         holders = await self.ask()
-        return {node: answer for node, answer in holders.items() if seals.confirms(answer, self.id)}
+        return {node: answer for node, answer in holders.items() if answer.seal(self.id)}
 
     async def _vote(self, seal: Seal, answers: Answers, ballot: int, choice: Choice | None) -> Answers:
         """Have nodes promise ``ballot``, or accept ``choice`` in it. Returns the answers of those that do."""

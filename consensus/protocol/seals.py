@@ -196,15 +196,6 @@ type Acceptors = Collection[Collection[NodeId]]
 """The members of each cluster that a seal must stop."""
 
 
-def confirms(own: Standing, id: str) -> bool:
-    """Whether a node's answer counts towards the quorums that let the command ``id`` propose "begin".
-
-    The node must still hold the seal, and have promised nothing. Otherwise "withdraw" may be chosen already,
-    with the help of a node that has forgotten that.
-    """
-    return own.seal(id) is not None and not own.vote(id).promised
-
-
 def known_choice(seal: Seal, standings: Collection[Standing]) -> Choice | None:
     """The choice for ``seal``, if a node has learned it."""
     if any(own.vote(seal.id).is_withdrawn for own in standings):

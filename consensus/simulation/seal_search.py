@@ -86,6 +86,7 @@ SCOPES: Final = {
     "reset-over-a-seal": Scope((_THREE,), ("reset", "reset"), is_confirmed=True),
     "lost-disks": Scope((_THREE,), ("reset", "unseal"), losses=2, is_confirmed=True),
     "host-returns": Scope((_THREE,), ("reset", "unseal"), 2, True, replaces=True),
+    "reset-after-replacing": Scope((_THREE,), ("reset",), replaces=True),
     "lost-majority": Scope(((_VOTER, _LEARNER, _EMPTY),), ("reset", "unseal")),
     "two-inits": Scope(((_EMPTY,) * 3,), ("init", "init")),
 }
@@ -280,7 +281,7 @@ class SealSearch(BreadthFirstSearch[State]):
                 own = host.own
             case Phase.SEALING if self._may_seal(host, index):
                 own = replace(host.own, seals=(*host.own.seals, seal))
-            case Phase.CONFIRMING if seals.confirms(host.own, seal.id):
+            case Phase.CONFIRMING if host.own.seal(seal.id):
                 own = host.own
             case Phase.PROMISING if self._without == "promise":
                 own = seals.with_vote(host.own, seal, command.ballot, None) and host.own
@@ -384,15 +385,10 @@ class SealSearch(BreadthFirstSearch[State]):
     # --- invariants ------------------------------------------------------------------------
 
     def _serving(self, state: State) -> Iterator[int]:
-        """The incarnation of each cluster that serves. A replaced host counts with nodes that do not know."""
+        """The incarnation of each cluster that serves."""
         for members in self._members:
             hosts = [state.nodes[me].host for me in members]
-            free = [host for host in hosts if host.own.votes and not host.own.seals]
-            for number in {host.own.incarnation for host in free}:
-                alike = [host for host in free if host.own.incarnation == number]
-                count = max(sum(not h.is_replaced for h in alike), sum(not h.knows_life for h in alike))
-                if count >= majority(len(members)):
-                    yield number
+            yield from _majorities([h for h in hosts if h.own.votes and not h.own.seals], len(members))
 
     def _with_served(self, state: State) -> State:
         serving = set(self._serving(state))
@@ -418,8 +414,7 @@ class SealSearch(BreadthFirstSearch[State]):
         if any(each.has_begun_again for each in state.nodes):
             raise ViolationError("a node begins an incarnation again, without its votes")
         for members in self._members:
-            late = [hosts[me].own.incarnation for me in members if hosts[me].is_latecomer]
-            if any(late.count(number) >= majority(len(members)) for number in late):
+            if any(_majorities([hosts[me] for me in members if hosts[me].is_latecomer], len(members))):
                 raise ViolationError("a majority of a cluster lacks the incarnation's initial state")
         is_healthy = all(own.votes for members in self._scope.clusters for own in members)
         is_checked = is_healthy and self._without in ("", "gossip") and not any(h.is_replaced for h in hosts)
@@ -477,6 +472,14 @@ def _with_withdrawals_of(own: Standing, peer: Standing) -> Standing:
     for vote in peer.seal_votes:
         own = seals.with_withdrawal(own, vote.id, vote.number) if vote.is_withdrawn else own
     return own
+
+
+def _majorities(hosts: Collection[Host], size: int) -> Iterator[int]:
+    """The incarnations in which ``hosts`` are a majority. A replaced one counts only with the unaware."""
+    for number in {host.own.incarnation for host in hosts}:
+        alike = [host for host in hosts if host.own.incarnation == number]
+        if max(sum(not h.is_replaced for h in alike), sum(not h.knows_life for h in alike)) >= majority(size):
+            yield number
 
 
 def _is_wiped(node: Node) -> bool:

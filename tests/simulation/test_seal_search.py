@@ -10,16 +10,16 @@ from consensus.simulation.seal_search import SAFEGUARDS, SCOPES, Scope, SealSear
 from consensus.simulation.small_world import ViolationError
 
 QUICK = ("reset-of-five", "reset-of-two-clusters", "lost-disks")
-SLOW = ("confirm", "promise", "lives")
+SLOW = ("confirm", "promise", "vote-ticket")
 ERASED, OPPOSITE, STOPPED = "which will be erased", "would propose the opposite", "stays stopped"
 WITHOUT = {
     "ticket": ("reset-of-five", ""),
-    "vote-ticket": ("lost-disks", OPPOSITE),
+    "vote-ticket": ("two-unseals", OPPOSITE),
     "quorum": ("reset-over-a-seal", ""),
     "confirm": ("reset-withdrawn", OPPOSITE),
     "vote": ("reset-of-five", OPPOSITE),
     "promise": ("two-unseals", OPPOSITE),
-    "lives": ("host-returns", OPPOSITE),
+    "lives": ("reset-after-replacing", OPPOSITE),
     "gossip": ("two-clusters-withdrawn", STOPPED),
 }
 
@@ -72,10 +72,6 @@ def a_withdrawal_is_not_stored(own, id, number):
     return replace(own, seals=tuple(seal for seal in own.seals if seal.id != id), seal_votes=votes)
 
 
-def a_promise_confirms(own, id):
-    return own.seal(id) is not None
-
-
 def the_ballots_of_votes_are_ignored(acceptors, promises):
     return proposal(
         acceptors, {n: replace(v, accepted=int(v.choice == "begin")) for n, v in promises.items()}
@@ -98,7 +94,6 @@ def one_cluster_chooses_to_begin(choice, acceptors, accepted_by):
         ("with_withdrawal", a_withdrawal_is_not_stored, "lost-disks", OPPOSITE),
         ("proposal", the_ballots_of_votes_are_ignored, "lost-disks", OPPOSITE),
         ("is_chosen", one_cluster_chooses_to_begin, "reset-of-two-clusters", OPPOSITE),
-        pytest.param("confirms", a_promise_confirms, "reset-withdrawn", OPPOSITE, marks=pytest.mark.deep),
     ],
 )
 def test_each_rule_is_needed(rule, mutation, scope, violation, monkeypatch):
