@@ -31,7 +31,7 @@ def navigation() -> list[dict[str, list[str]]]:
 
 def write(folder: Path) -> None:
     root = project.folder()
-    shutil.copytree(root / "docs", folder, ignore=shutil.ignore_patterns("*.md"))
+    shutil.copytree(root / "docs", folder, ignore=shutil.ignore_patterns("*.md", "stage.gif"))  # the README's
     shutil.copy(Path(__file__).with_name("manual.css"), folder)
     shutil.copy(root / "static" / "favicon.svg", folder)
     unread = [str(file.relative_to(root)) for file in root.glob("docs/**/*.md")]
