@@ -142,11 +142,14 @@ async def test_a_statement_is_the_same_by_folder_by_url_and_in_the_shell(
             {},
             {"limit": 3},
             {"cursor": page.next},
-            {"since": date.min, "until": date.max},
+            {"since": date.min},
             {"since": whole.results[1].time, "limit": 5},
             {"until": whole.results[0].time},
         ):
             assert await by_url.statement(1, **options) == await by_folder.statement(1, **options), options
+        for client in (by_url, by_folder):  # each gives the time at which it has read the account
+            unended = await client.statement(1, since=date.min, until=date.max)
+            assert (unended.results, unended.closing_known) == (whole.results, False)
         shell = SiteBackend(bank.url, "")
         assert await shell.statement(1, 3) == page
         two_rows = await by_folder.statement_for(Request(1, None, None, 2, None, whole_bulks=True))
