@@ -25,7 +25,7 @@ socket.getaddrinfo = look_up
 """
 PROXY_SETTINGS = """
 from bankweb.settings.local import *
-SECURE_PROXY_SSL_HEADER = ("HTTP_X_FORWARDED_PROTO", "https")
+SESSION_COOKIE_SECURE = True
 """
 
 
@@ -33,7 +33,7 @@ SECURE_PROXY_SSL_HEADER = ("HTTP_X_FORWARDED_PROTO", "https")
     ("host", "is_proxied"),
     [pytest.param(ADDRESS, False, marks=pytest.mark.deep), ("bank.test", False), (ADDRESS, True)],
 )
-def test_site_adds_a_late_address_unless_it_trusts_a_proxy(tmp_path, host, is_proxied):
+def test_site_adds_a_late_address_unless_a_proxy_encrypts_for_it(tmp_path, host, is_proxied):
     port, node_port = free_ports(2)
     topology = generate_hosts(["127.0.0.1"], clusters=1, nodes=1, sites=[f"http://{host}:{port}"], tls="")
     path, flag, log = tmp_path / "nodes.yaml", tmp_path / "has-address", tmp_path / "log"

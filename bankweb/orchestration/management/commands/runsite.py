@@ -99,7 +99,7 @@ class Command(LightCommand):
         command_line = CommandLine()
         if later := options.get("later"):
             missing = f"site: this machine does not have the address of {' or '.join(dict(later))}"
-            if settings.SECURE_PROXY_SSL_HEADER:  # anyone who reached the site directly could forge it
+            if settings.SESSION_COOKIE_SECURE and not settings.BANK_TLS:  # only a proxy encrypts its traffic
                 self.stderr.write(f"{missing}; behind a proxy, the site stays on {options['host']}")
             else:
                 self.stderr.write(f"{missing}; until it does, the site listens only on {options['host']}")
