@@ -60,5 +60,6 @@ def test_address_of_another_machine_is_not_local() -> None:
 
 def test_further_ports_are_the_next_free_ones(monkeypatch) -> None:
     monkeypatch.setattr(ports, "_listen", lambda host, port: contextlib.nullcontext())
+    monkeypatch.setattr(ports, "_claims", {})
     monkeypatch.setattr(ports, "claim", lambda port: port != 7105)
     assert ports.free_ports(3, beside={7101, 7102, 7103, 20_000}) == [7104, 7106, 7107]
