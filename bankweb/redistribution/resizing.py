@@ -77,7 +77,7 @@ class Resizing:
         if self.obstacle:
             step = f"That waits, because {self.obstacle}"
         elif progress := growth.progress():
-            step = f"The new cluster {heir} is being added: {progress}"
+            step = f"The new cluster {heir} is starting: {progress}"
         else:
             step = f"Cluster {heir} takes over its accounts, and then its history"
         return schemas.ClusterChange(cluster, f"Cluster {cluster} is being resized. {step}.", is_over=False)
