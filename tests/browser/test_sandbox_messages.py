@@ -121,6 +121,7 @@ def test_a_move_has_named_records_and_bars_for_its_owner_and_the_clients_map(vis
 
 def test_slides_and_their_web_page_have_the_view_that_is_on_the_screen(visit: Visit, tmp_path: Path) -> None:
     page = opened(visit, "?view=messages#story=old-map&at=7")
+    expect(page.locator("#stage .instant")).not_to_have_count(0)
     shown = {
         part: page.locator(f"#stage {part}").count() for part in (".instant", ".owner", "[data-message]")
     }
