@@ -37,11 +37,11 @@ from bankweb.identity.socket_gate import SocketGate
 from bankweb.internals import Handler, reverse_under_prefix
 from bankweb.lab.models import records as lab_records
 from bankweb.lab.service import lab
-from bankweb.ledger import gateway
+from bankweb.ledger import gateway, undone
 from bankweb.ledger.background.ambient import ambient
 from bankweb.ledger.background.visits import Visits
 from bankweb.ledger.files import bulks
-from bankweb.ledger.lookup import steps, undone
+from bankweb.ledger.lookup import steps
 from bankweb.ledger.paying import lost_keys, resolver, scope
 from bankweb.ledger.storage import unstored
 from bankweb.observatory.consumers import LiveConsumer
@@ -136,7 +136,6 @@ keeper()
 connections().listeners.append(Happenings())
 connections().listeners.append(LinkFaultsAtConnection())
 connections().listeners.append(SealsLeftBehind())
-gateway.bulk_hindrance = lost_keys.hindrance
 start_over.background_work |= {
     "a benchmark": lambda: benchmarks().running,
     "a scenario or a verification": lambda: lab().running,

@@ -9,9 +9,15 @@ from django import forms
 from django.contrib import messages
 from django.http import HttpRequest, QueryDict
 from django.urls import reverse
+from django.utils import timezone
+from msgspec.structs import replace
 
 from bankweb.identity.request_keys import KEY_BYTES_MAX, owner_of
 from bankweb.ledger.gateway import Legs
+from bankweb.ledger.lookup import history
+from bankweb.ledger.paying import sending
+from bankweb.ledger.schemas import KeptTransaction
+from bankweb.ledger.storage.records import Record, encode
 from bankweb.orchestration.bank import topology
 from bankweb.rest.file_input import LimitedFileInput
 from consensus.protocol.births import OPENING_MAX
@@ -167,3 +173,10 @@ def form_with_values(request: HttpRequest, values: QueryDict) -> TransferForm:
         form = TransferForm(initial={name: value for name, value in bound_form.cleaned_data.items() if value})
     form.initial["owner"] = owner_of(request)
     return form
+
+
+async def send_from_form(record: Record, key: str, owner: str) -> KeptTransaction:
+    """Send the transfer of a form; its hidden key prevents a double click from sending it twice."""
+    [(record, now)] = await sending.send([record], key, owner)
+    first_sent = record.claim.created if record.claim else timezone.now()
+    return history.describe(replace(record, body=encode(now)), first_sent)

@@ -15,13 +15,12 @@ from typing import Any, Final
 import msgspec
 from django.conf import settings
 
-from bankweb.ledger.background.spared import spared
+from bankweb.ledger.spared import spared
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import connections
 from bankweb.orchestration.nodes import bank_identity
 from bankweb.rest.problems import Problem
 from consensus.client.bank import BankClient
-from consensus.client.bulks import Hindrance
 from consensus.client.errors import (
     ClientError,
     ClientSaturatedError,
@@ -65,16 +64,10 @@ _NO_ID: Final = TxId(b"", 0)
 def _create_bank_client() -> BankClient:
     client = BankClient(topology(), settings.BANK_SECRET, name="site")
     client.identity = connections().identity
-    client.dispatcher.bulks.prefix, client.dispatcher.bulks.hindrance = KEYED_MARK, bulk_hindrance
+    client.dispatcher.bulks.prefix = KEYED_MARK
     return client
 
 
-bulk_hindrance: Hindrance | None = None
-"""The check that the bank client calls before it sends each part of a bulk request, and may stop it.
-
-At its start, the site sets this to :func:`.paying.lost_keys.hindrance`. That module imports this one, so it
-cannot be imported here.
-"""
 client_factory: Callable[[], BankClient] = _create_bank_client
 
 
@@ -122,12 +115,12 @@ class Gateway:
     def __init__(self) -> None:
         self._client: BankClient | None = None
         self.origins: dict[ClusterId, tuple[int, str, Origin]] = {}
-        """A cache for :mod:`.lookup.undone`.
+        """A cache for :mod:`.undone`.
 
         For each cluster: the incarnation and the bank's identity when it was asked, and its origin.
         """
         self.list_read_in = (0, "")
-        """The incarnation and the bank's identity when :mod:`.lookup.undone` last reloaded the clusters.
+        """The incarnation and the bank's identity when :mod:`.undone` last reloaded the clusters.
 
         That module reloads the list of clusters only once for each such pair.
         """

@@ -352,7 +352,7 @@ class BulkStart(models.Model):
 
 
 class BulkChanges(models.Model):
-    """The changes that a :class:`Bulk` has made to a range of accounts (:mod:`.lookup.change_sources`)."""
+    """The changes that a :class:`Bulk` has made to a range of accounts (:mod:`.files.change_sources`)."""
 
     bulk = models.ForeignKey(Bulk, models.CASCADE)
     block = models.BigIntegerField(db_index=True)

@@ -10,9 +10,9 @@ from django.shortcuts import redirect, render
 from django.views.decorators.cache import never_cache
 
 from bankweb.identity.action_log import actor_of
-from bankweb.ledger.forms import OpeningForm
+from bankweb.ledger.forms import OpeningForm, send_from_form
 from bankweb.ledger.lookup import by_key
-from bankweb.ledger.paying import keys, sending
+from bankweb.ledger.paying import keys
 from bankweb.ledger.schemas import KeptTransaction
 from bankweb.ledger.storage.records import Record
 from bankweb.rest.problems import Problem
@@ -46,7 +46,7 @@ async def _open(request: HttpRequest, count: int, key: str) -> KeptTransaction |
     """The opening under ``key``: this one, or an earlier one of another count. None if that did nothing."""
     record, owner = Record.opening(count, "form", actor_of(request), is_keyed=True), keys.owner_of(request)
     try:
-        return await sending.send_from_form(record, key, owner)
+        return await send_from_form(record, key, owner)
     except Problem as problem:
         if problem.code != "key_reused":
             raise

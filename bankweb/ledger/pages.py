@@ -25,12 +25,13 @@ from bankweb.ledger.forms import (
     form_with_values,
     is_of_another_user,
     resume_url,
+    send_from_form,
 )
 from bankweb.ledger.lookup import clips, history, search
 from bankweb.ledger.lookup.history import look_up
 from bankweb.ledger.lookup.steps import steps
 from bankweb.ledger.models import UNFINISHED, Batch
-from bankweb.ledger.paying import keys, requests, sending
+from bankweb.ledger.paying import keys, requests
 from bankweb.ledger.schemas import KeptTransaction
 from bankweb.ledger.storage import references, spent_keys
 from bankweb.ledger.storage.records import Record
@@ -191,14 +192,14 @@ async def _pay(request: HttpRequest, form: TransferForm) -> tuple[KeptTransactio
     first, second = await _found(request, key), await _found(request, second_key)
     if second is None:
         try:
-            sent = await sending.send_from_form(record, key, owner)
+            sent = await send_from_form(record, key, owner)
             return sent, first is not None and first.id == sent.id
         except Problem as problem:
             if problem.code != "key_reused":
                 raise
     earlier = first.text if first else NOT_DONE if await _did_nothing(owner, key) else UNTOLD
     messages.warning(request, f"About your earlier transfer: {earlier}", "lasting")
-    sent = await sending.send_from_form(record, second_key, owner)
+    sent = await send_from_form(record, second_key, owner)
     return sent, second is not None and second.id == sent.id
 
 

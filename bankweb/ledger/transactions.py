@@ -6,13 +6,13 @@ from django.urls import reverse
 from bankweb.identity.action_log import actor_of
 from bankweb.ledger import schemas
 from bankweb.ledger.background.ambient import ambient
-from bankweb.ledger.lookup import by_key, history, outcomes
-from bankweb.ledger.lookup.account_gaps import gaps_of
-from bankweb.ledger.lookup.change_sources import gap_document, known_changes
+from bankweb.ledger.files.change_sources import known_changes
+from bankweb.ledger.lookup import by_key, history
+from bankweb.ledger.lookup.account_gaps import gap_document, gaps_of
 from bankweb.ledger.lookup.history import look_up
 from bankweb.ledger.lookup.replicas import replicas_of
 from bankweb.ledger.lookup.steps import steps
-from bankweb.ledger.paying import keys, requests, sending
+from bankweb.ledger.paying import keys, outcomes, requests, sending
 from bankweb.ledger.storage import references
 from bankweb.ledger.storage.records import Record
 from bankweb.orchestration import births

@@ -9,9 +9,8 @@ from bankweb.identity.roles import (
     open_to_operators,
     open_to_viewers,
 )
-from bankweb.ledger import pages
+from bankweb.ledger import bulk_pages, pages
 from bankweb.ledger.books.view import books
-from bankweb.ledger.files import bulk_pages
 from bankweb.ledger.paying import lost_key_views
 
 urlpatterns = [

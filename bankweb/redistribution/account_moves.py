@@ -16,7 +16,7 @@ from bankweb import store
 from bankweb.identity.models import Action
 from bankweb.ledger.gateway import incarnation
 from bankweb.ledger.lookup.replicas import home_of
-from bankweb.ledger.lookup.undone import lineage
+from bankweb.ledger.undone import lineage
 from bankweb.redistribution import records
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.traffic import NEVER, gatherer, loads

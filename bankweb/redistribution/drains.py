@@ -11,7 +11,7 @@ from bankweb import store
 from bankweb.decisions import write_and_confirm
 from bankweb.identity.models import Action
 from bankweb.ledger.gateway import identity, incarnation
-from bankweb.ledger.lookup.undone import is_past
+from bankweb.ledger.undone import is_past
 from bankweb.orchestration.bank import topology
 from bankweb.redistribution.models import Drain
 from bankweb.redistribution.records import ActionLogEntry

@@ -8,7 +8,7 @@ import msgspec
 from django.urls import reverse
 
 from bankweb.decisions import write_until_stored
-from bankweb.ledger.lookup.undone import is_past
+from bankweb.ledger.undone import is_past
 from bankweb.orchestration import births
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.experiments import REDISTRIBUTION, Experiment, experiments

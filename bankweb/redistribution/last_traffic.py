@@ -16,7 +16,7 @@ from functools import cache
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from bankweb.ledger.gateway import identity
-from bankweb.ledger.lookup.undone import is_other_bank
+from bankweb.ledger.undone import is_other_bank
 from bankweb.orchestration.experiments import REDISTRIBUTION
 from bankweb.orchestration.node_connections import Listener, connections
 from bankweb.redistribution import models, overfitting, records

@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from bankweb.ledger import gateway
-from bankweb.ledger.background.spared import spared
+from bankweb.ledger.spared import spared
 from bankweb.orchestration import births
 from bankweb.orchestration.bank import topology
 from bankweb.redistribution.traffic import GOOD_TRANSFERS_PER_ACCOUNT, gatherer, loads, now_ms

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 from msgspec import UNSET
 
-from bankweb.ledger.background.spared import spared
+from bankweb.ledger.spared import spared
 from bankweb.orchestration.node_connections import connections
 from bankweb.redistribution import records
 from bankweb.redistribution.conditions import conditions, measured_tps, set_throughput

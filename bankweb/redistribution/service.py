@@ -15,7 +15,7 @@ from typing import Any, Final
 from bankweb.decisions import carry_out_decision, write_until_stored
 from bankweb.identity import action_log
 from bankweb.ledger.gateway import incarnation
-from bankweb.ledger.lookup.undone import hear_of
+from bankweb.ledger.undone import hear_of
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.experiments import experiments
 from bankweb.orchestration.hosts import unfinished_change

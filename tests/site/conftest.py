@@ -92,8 +92,8 @@ async def site(
     """A client for the whole ASGI application, which runs with an empty database and a fake bank."""
     from bankweb.benchmarks.service import benchmarks
     from bankweb.lab.service import lab
-    from bankweb.ledger import gateway
-    from bankweb.ledger.background import ambient, spared
+    from bankweb.ledger import gateway, spared
+    from bankweb.ledger.background import ambient
     from bankweb.ledger.files import bulks
     from bankweb.ledger.lookup import steps
     from bankweb.ledger.paying import lost_keys, resolver, sending

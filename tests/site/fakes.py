@@ -173,6 +173,7 @@ class FakeBank:
         self.conditions: list[tuple[int, ...]] = []
         self.reserved: set[TxId] = set()
         self.keep_flags: list[bool] = []
+        self.dispatcher = SimpleNamespace(bulks=SimpleNamespace(hindrance=None))
         self.read_refusal = ""
         self.reads: list[tuple[Any, ...]] = []
         self.lines: dict[int, list[Line]] = defaultdict(list)
@@ -395,6 +396,9 @@ class FakeBank:
         for row, (sender, receiver, amount) in enumerate(zip(*columns, strict=True)):
             if progress.codes[row] == NOT_RUN and not reason:
                 flight = Flight(self.new_tx_id(mark=KEYED_MARK), self.cluster_of(sender), sender, [row])
+                if failure := await self.dispatcher.bulks.hindrance(flight.id.session, sender, 1.0):
+                    reason = failure[0]
+                    break
                 await save(encode_progress(progress._replace(flights=[flight])))
                 outcome = await self.submit((sender, -amount, receiver, amount), tx_id=flight.id)
                 progress = _after(progress, flight, outcome)

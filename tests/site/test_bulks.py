@@ -593,7 +593,7 @@ async def test_a_question_that_an_earlier_release_has_stored_pays_nothing(clerk:
 
 
 async def test_every_file_is_listed_and_is_found_by_its_name(clerk: Clerk, monkeypatch):
-    monkeypatch.setattr("bankweb.ledger.files.bulk_pages.LISTED_MAX", 5)
+    monkeypatch.setattr("bankweb.ledger.bulk_pages.LISTED_MAX", 5)
     url = await clerk.confirm(await clerk.preview("1,2,1\n"))
     for key in "abcde":
         await send(clerk.site, key=key)

@@ -94,7 +94,7 @@ async def test_a_conflict_of_keys_is_told_in_plain_words(
     async def refuse(*_: object) -> None:
         raise Problem("conflict", "about the Idempotency-Key", extra={"retry": retry})
 
-    monkeypatch.setattr("bankweb.ledger.paying.sending.send_from_form", refuse)
+    monkeypatch.setattr("bankweb.ledger.paying.sending.send", refuse)
     answer = await send(site, FIRST)
     assert answer.status == 422 and "Idempotency" not in answer.text
     assert (key_in(answer) == FIRST["key"], "data-open" in answer.text) == (keeps_key, keeps_key)
@@ -104,7 +104,7 @@ async def test_a_site_that_may_not_pay_says_where_to_pay(site: Site, monkeypatch
     async def refuse(*_: object) -> None:
         raise Problem("conflict", "pay at the first site", extra={"retry": "no", "reason": "other_site"})
 
-    monkeypatch.setattr("bankweb.ledger.paying.sending.send_from_form", refuse)
+    monkeypatch.setattr("bankweb.ledger.paying.sending.send", refuse)
     assert "pay at the first site" in (await send(site, FIRST)).text
 
 

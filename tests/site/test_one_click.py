@@ -522,7 +522,7 @@ async def test_click_ends_if_its_transfers_flow_but_teach_nothing(
 async def test_plan_from_before_a_reset_or_restore_is_not_applied(
     site: Site, nodes: Nodes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for module in ("redistribution.service", "ledger.lookup.undone"):
+    for module in ("redistribution.service", "ledger.undone"):
         monkeypatch.setattr(f"bankweb.{module}.incarnation", lambda: present)
     present = 1
     nodes.record([[1, 31], [2, 32]])

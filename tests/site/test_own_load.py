@@ -134,7 +134,7 @@ async def test_a_zero_transfer_waits_where_a_payment_would_meet_a_lock(client, s
 
 
 async def test_a_plan_does_not_move_the_accounts_that_a_user_has_just_used(site, client, monkeypatch):
-    from bankweb.ledger.background.spared import spared
+    from bankweb.ledger.spared import spared
     from bankweb.redistribution import planning
     from bankweb.redistribution.traffic import gatherer
 

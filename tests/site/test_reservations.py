@@ -36,7 +36,7 @@ async def test_ids_that_do_not_fit_their_session_are_held_in_the_next(monkeypatc
 async def test_a_resolved_outcome_stays_in_the_bank_until_the_database_has_it(
     site, bank, monkeypatch, path, is_keyed
 ):
-    from bankweb.ledger.lookup import outcomes
+    from bankweb.ledger.paying import outcomes
     from bankweb.ledger.storage import stored
     from bankweb.ledger.storage.unstored import unstored
 
@@ -115,8 +115,8 @@ async def test_the_bank_holds_the_outcomes_of_only_a_few_large_batches_at_a_time
 async def test_an_item_that_is_resolved_before_its_batch_is_stored_is_put_into_the_batch(
     site, bank, monkeypatch
 ):
-    from bankweb.ledger.lookup import outcomes
     from bankweb.ledger.models import Kept
+    from bankweb.ledger.paying import outcomes
     from bankweb.ledger.storage.unstored import unstored
 
     monkeypatch.setattr("bankweb.ledger.paying.resolver.FIRST_WAIT_S", 60)

@@ -101,7 +101,7 @@ async def test_the_dialog_of_an_add_offers_to_finish_one_that_has_stopped(site, 
 
 
 async def test_the_payments_of_the_deleted_bank_are_undone(site, supervisor, become, monkeypatch):
-    from bankweb.ledger.lookup import undone
+    from bankweb.ledger import undone
 
     monkeypatch.setattr(undone, "_discarded_banks", set())
     paid = (await site.post("/api/transactions/", TRANSFER, headers=KEY)).json

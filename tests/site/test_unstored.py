@@ -297,7 +297,8 @@ async def test_key_is_claimed_again_in_the_commit_that_releases_it(
     The first write of that commit is another request's claim, so all its claims run before the release.
     """
     from bankweb import store
-    from bankweb.ledger.storage import key_rows, records
+    from bankweb.ledger.paying import keys
+    from bankweb.ledger.storage import records
     from bankweb.ledger.storage.unstored import unstored
 
     monkeypatch.setattr("bankweb.ledger.storage.unstored.RETRY_S", 60.0)
@@ -309,7 +310,7 @@ async def test_key_is_claimed_again_in_the_commit_that_releases_it(
     writer, unblock_writer = store.writer(), threading.Event()
     blocking_write = writer.put(lambda _: [unblock_writer.wait(10)], None)
     await until(lambda: not writer._waiting, "the writer is busy")
-    other_claim = writer.put(key_rows.claim, records.Claiming("other", "other", "", []))
+    other_claim = writer.put(keys._claim_all, records.Claiming("other", "other", "", []))
     retry = asyncio.ensure_future(site.post(URL, TRANSFER, headers=KEY_HEADER))
     await until(lambda: len(writer._waiting) == 3, "the release and both claims wait")
     unblock_writer.set()

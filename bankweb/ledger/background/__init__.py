@@ -1,4 +1,1 @@
-"""Sends the ambient traffic, and remembers which accounts people have used recently.
-
-A redistribution that is planned from trial transfers does not move those accounts.
-"""
+"""Sends the ambient traffic, which keeps an idle bank busy while somebody visits the site."""

@@ -19,12 +19,12 @@ from django.db.models import Max, QuerySet
 from msgspec.structs import asdict
 
 from bankweb.identity import action_log
+from bankweb.ledger import undone
 from bankweb.ledger.books import owners
 from bankweb.ledger.books.owners import Owners
 from bankweb.ledger.files import bulk_loads, bulks
 from bankweb.ledger.files.bulk_statuses import INTERRUPTED, LOADS, saved_codes
 from bankweb.ledger.gateway import Legs
-from bankweb.ledger.lookup import undone
 from bankweb.ledger.models import (
     Batch,
     Bulk,

@@ -16,9 +16,9 @@ from django.views.decorators.csrf import csrf_exempt
 
 from bankweb.authorization import has_bank_secret
 from bankweb.database_errors import describe_database_error
+from bankweb.ledger import undone
 from bankweb.ledger.books import copying, merging, owners
 from bankweb.ledger.gateway import gateway
-from bankweb.ledger.lookup import undone
 from bankweb.ledger.paying import lost_keys, resolver, scope
 from bankweb.orchestration.bank import topology
 from bankweb.rest.problems import Problem

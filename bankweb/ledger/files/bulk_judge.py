@@ -22,12 +22,11 @@ from django.db.models import Q
 from django.urls import reverse
 from django.utils.timezone import now
 
-from bankweb.ledger import schemas
+from bankweb.ledger import schemas, undone
 from bankweb.ledger.files import bulk_loads, bulk_starts, bulks
 from bankweb.ledger.files.bulk_statuses import LOADS, NOT_RUN, is_outlived
 from bankweb.ledger.files.bulks import Transfers
 from bankweb.ledger.gateway import incarnation
-from bankweb.ledger.lookup import undone
 from bankweb.ledger.models import UNFINISHED, Bulk
 from bankweb.ledger.storage import spent_keys
 from bankweb.store import read

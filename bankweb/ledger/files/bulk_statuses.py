@@ -12,9 +12,8 @@ import msgspec
 from django.urls import reverse
 from msgspec.structs import asdict
 
-from bankweb.ledger import schemas
+from bankweb.ledger import schemas, undone
 from bankweb.ledger.gateway import gateway, incarnation
-from bankweb.ledger.lookup import undone
 from bankweb.ledger.models import Bulk
 from bankweb.rest import retry
 from consensus.client.bulks import Flight, codes_of, decode_progress, encode_progress

@@ -16,10 +16,10 @@ from bankweb.ledger import schemas
 from bankweb.ledger.files import bulk_files, bulk_judge, bulk_loads, bulk_statuses, bulks
 from bankweb.ledger.files.bulk_statuses import COMPLETE, DROPPED
 from bankweb.ledger.files.bulks import Transfers
-from bankweb.ledger.lookup.undone import RESTORED
 from bankweb.ledger.models import UNFINISHED, Bulk
 from bankweb.ledger.paying import keys, lost_keys, requests
 from bankweb.ledger.paying.requests import KEY
+from bankweb.ledger.undone import RESTORED
 from bankweb.rest.bodies import Answer, checked
 from bankweb.rest.cursors import CURSOR, LIMIT, next_url
 from bankweb.rest.fields import Param, read_query

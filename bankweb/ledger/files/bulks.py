@@ -30,8 +30,8 @@ from django.utils.timezone import now
 from bankweb import store
 from bankweb.decisions import carry_out_decision, write_and_confirm, write_until_stored
 from bankweb.identity import action_log
-from bankweb.ledger import schemas
-from bankweb.ledger.files import bulk_starts, bulk_statuses
+from bankweb.ledger import schemas, undone
+from bankweb.ledger.files import bulk_starts, bulk_statuses, change_sources
 from bankweb.ledger.files.bulk_starts import Guard
 from bankweb.ledger.files.bulk_statuses import (
     INTERRUPTED,
@@ -42,11 +42,10 @@ from bankweb.ledger.files.bulk_statuses import (
     saved_codes,
 )
 from bankweb.ledger.gateway import gateway, identity, incarnation
-from bankweb.ledger.lookup import change_sources, undone
 from bankweb.ledger.models import UNFINISHED, Bulk, BulkChanges, BulkPart, BulkTransfers
 from bankweb.ledger.paying import keys, lost_keys, resolver
 from bankweb.ledger.paying.keys import Key
-from bankweb.ledger.storage import spent_keys
+from bankweb.ledger.storage import spent_keys, stored_sessions
 from bankweb.orchestration.bank import topology
 from bankweb.rest.problems import Problem
 from bankweb.runs.jobs import Jobs
@@ -241,6 +240,7 @@ def _start(row: Bulk, transfers: Transfers) -> None:
 
 async def _run(row: Bulk, transfers: Transfers) -> Bulk:
     client = await gateway().client()
+    client.dispatcher.bulks.hindrance = lost_keys.hindrance
     try:
         if row.incarnation and row.progress is None:
             await client.wait_for_incarnation(row.incarnation)
@@ -674,8 +674,9 @@ def _update_own(
             )  # an attempt that fails leaves ids in them
             BulkPart.objects.bulk_create(parts, ignore_conflicts=True)  # a flight can be in several saves
             ids = [parse_tx_id(part.tx) for part in parts]
+            numbers = stored_sessions.highest((tx.session.hex(), tx.number) for tx in ids)
             with connection.cursor() as cursor:
-                lost_keys.store_ids(cursor, [(tx.session.hex(), tx.number) for tx in ids])
+                stored_sessions.advance_with(cursor, numbers, lost_keys.watch().confirmed)
     return counts
 
 

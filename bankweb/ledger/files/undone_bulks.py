@@ -10,8 +10,8 @@ from cachetools import LRUCache
 from bankweb.ledger.files import bulks
 from bankweb.ledger.files.bulk_statuses import is_outlived
 from bankweb.ledger.gateway import identity, incarnation
-from bankweb.ledger.lookup.undone import ASK_S, UNDONE
 from bankweb.ledger.models import Bulk
+from bankweb.ledger.undone import ASK_S, UNDONE
 from bankweb.rest.problems import Problem
 from bankweb.tasks import start
 from consensus.client.results import COMMITTED, UNKNOWN

@@ -1,1 +1,1 @@
-"""Looking up: what became of a transaction, and an account's statement and replicas."""
+"""Looking up: lists and searches of transactions, and an account's statement and replicas."""

@@ -8,8 +8,10 @@ sequence for each incarnation, whose first version is not known.
 from collections.abc import Collection, Iterable
 from typing import Final, NamedTuple
 
+from bankweb.ledger import schemas, undone
+from bankweb.ledger.files.change_sources import Known
 from bankweb.ledger.gateway import incarnation
-from bankweb.ledger.lookup import history, undone
+from bankweb.ledger.lookup import history
 from bankweb.ledger.lookup.account_order import TOP, Entry, Rank, pending_entries, stored_entries
 from bankweb.ledger.search_keys import place_key
 from bankweb.store import read
@@ -123,3 +125,15 @@ async def _gone(entries: list[Entry]) -> set[str]:
     asked = await history.find_as_of_now(open_ids[: history.PAGE_SIZE])
     holds |= {transaction.id: transaction.undone is False for transaction in asked}
     return {tx for tx, is_held in holds.items() if not is_held}
+
+
+def gap_document(gap: Gap, known: Known) -> schemas.Gap:
+    versions = (version for incarnation, version in known if incarnation == gap.incarnation)
+    sources: list[schemas.GapSource] = []
+    for version in sorted((v for v in versions if gap.first_version <= v <= gap.last_version), reverse=True):
+        source, balance = known[gap.incarnation, version]
+        if sources and (sources[-1].bulk, sources[-1].first_version) == (source.bulk_id, version + 1):
+            sources[-1].first_version = version
+        else:
+            sources.append(schemas.GapSource(version, version, balance, source.bulk_id))
+    return schemas.Gap(gap.incarnation, gap.first_version, gap.last_version, gap.why, sources)

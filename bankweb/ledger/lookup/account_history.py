@@ -5,8 +5,8 @@ from datetime import datetime
 from itertools import groupby
 from typing import Final, NamedTuple
 
+from bankweb.ledger.files.change_sources import Source, known_changes
 from bankweb.ledger.gateway import incarnation
-from bankweb.ledger.lookup.change_sources import Source, known_changes
 from bankweb.ledger.lookup.statements import newest_first
 from bankweb.ledger.models import Kept
 from bankweb.ledger.storage.unstored import unstored

@@ -11,10 +11,10 @@ from typing import Final, NamedTuple
 
 from django.db import connection
 
-from bankweb.ledger.lookup.undone import is_other_bank
 from bankweb.ledger.models import Kept, KeptLeg
 from bankweb.ledger.storage.records import Record, record_from_row
 from bankweb.ledger.storage.unstored import unstored
+from bankweb.ledger.undone import is_other_bank
 from bankweb.rest.fields import INT64_MAX
 from consensus.client.results import COMMITTED
 from consensus.protocol.types import AccountId

@@ -8,9 +8,9 @@ from django.http import HttpRequest
 from bankweb.identity.request_keys import KEY_BYTES_MAX, is_key
 from bankweb.ledger import schemas
 from bankweb.ledger.files import bulk_views, bulks
-from bankweb.ledger.lookup import history, outcomes
-from bankweb.ledger.lookup.outcomes import Told
-from bankweb.ledger.paying import keys, requests
+from bankweb.ledger.lookup import history
+from bankweb.ledger.paying import keys, outcomes, requests
+from bankweb.ledger.paying.outcomes import Told
 from bankweb.ledger.storage import spent_keys
 from bankweb.rest.bodies import Body
 from bankweb.rest.fields import Param, read_query

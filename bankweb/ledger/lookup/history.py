@@ -7,11 +7,12 @@ from typing import Any, Final, NamedTuple
 from django.conf import settings
 from django.urls import reverse
 
-from bankweb.ledger.lookup import account_order, outcomes, undone
+from bankweb.ledger import undone
+from bankweb.ledger.lookup import account_order
 from bankweb.ledger.lookup.account_order import Entry
-from bankweb.ledger.lookup.outcomes import Told
 from bankweb.ledger.models import RecordRow
-from bankweb.ledger.paying import keys
+from bankweb.ledger.paying import keys, outcomes
+from bankweb.ledger.paying.outcomes import Told
 from bankweb.ledger.schemas import KeptTransaction, Side, StoredResult, Transfer
 from bankweb.ledger.storage import outcome_rows, references, stored
 from bankweb.ledger.storage.records import Record, TimedRecord

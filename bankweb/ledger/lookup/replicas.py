@@ -4,8 +4,8 @@ import asyncio
 from typing import Final
 
 from bankweb.ledger.gateway import gateway
-from bankweb.ledger.lookup.undone import lineage
 from bankweb.ledger.schemas import AccountReplica, AccountReplicas
+from bankweb.ledger.undone import lineage
 from bankweb.observatory.live import live_feed
 from bankweb.orchestration import births, hosts, processes
 from bankweb.orchestration.bank import topology

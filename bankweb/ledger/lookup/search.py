@@ -7,9 +7,9 @@ from typing import Any, Final, NamedTuple
 from django.db.models import Q
 
 from bankweb.ledger.files import bulks
-from bankweb.ledger.lookup import history, outcomes
+from bankweb.ledger.lookup import history
 from bankweb.ledger.models import ID_TAIL, SESSION_TAIL, Bulk, Kept, Referenced, Span
-from bankweb.ledger.paying import keys, requests
+from bankweb.ledger.paying import keys, outcomes, requests
 from bankweb.ledger.schemas import BATCH_MAX, KeptTransaction
 from bankweb.ledger.search_keys import Tail
 from bankweb.ledger.storage import references, stored

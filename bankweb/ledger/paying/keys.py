@@ -20,8 +20,8 @@ from django.db import Error as DatabaseError
 from msgspec import structs
 
 from bankweb.identity.request_keys import owner_of as owner_of
+from bankweb.ledger import undone
 from bankweb.ledger.gateway import Reservation, gateway, identity, mapped
-from bankweb.ledger.lookup import undone
 from bankweb.ledger.paying import lost_keys, scope
 from bankweb.ledger.storage import key_rows, spent_keys
 from bankweb.ledger.storage.records import BatchEnded, Claiming, Record, StoredClaim, spans_of
@@ -293,7 +293,7 @@ async def _write_claim(key: Key, attempt: Claiming) -> StoredClaim | Problem:
     was_being_released = _is_being_released(key)
     if was_being_released:
         unstored().retry()  # queues the release of the old claim now
-    claim = await writer().write(key_rows.claim, attempt)
+    claim = await writer().write(_claim_all, attempt)
     if (
         was_being_released
         and isinstance(claim, StoredClaim)
@@ -302,8 +302,12 @@ async def _write_claim(key: Key, attempt: Claiming) -> StoredClaim | Problem:
         # The writer may reorder writes within one commit, because it groups them by handler. The old claim
         # that was just found may therefore have been released right afterwards. That release is committed by
         # now, so a second attempt sees the true state of the key.
-        claim = await writer().write(key_rows.claim, attempt)
+        claim = await writer().write(_claim_all, attempt)
     return claim
+
+
+def _claim_all(attempts: list[Claiming]) -> list[StoredClaim | Problem]:
+    return key_rows.claim(attempts, lost_keys.watch().confirmed)
 
 
 def _is_being_released(key: Key) -> bool:

@@ -16,7 +16,7 @@ import logging
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from functools import cache
-from typing import Any, Final
+from typing import Final
 
 from django.db import Error as DatabaseError
 
@@ -301,14 +301,6 @@ async def hindrance(session: SessionId, payer: AccountId, wait_s: float) -> tupl
     except Problem as refusal:
         return refusal.extra.get("reason", "unavailable"), refusal.detail.partition("; nothing was")[0]
     return None
-
-
-def store_ids(cursor: Any, ids: Iterable[tuple[str, int]]) -> None:
-    """Store the highest of the transaction ``ids`` in each session, by which a later loss is detected.
-
-    Call this on the writer's thread, in the database transaction that stores their keys or progress.
-    """
-    stored_sessions.advance_with(cursor, stored_sessions.highest(ids), watch().confirmed)
 
 
 @cache

@@ -15,8 +15,8 @@ from typing import Final
 
 import msgspec
 
-from bankweb.ledger.lookup import outcomes, undone
-from bankweb.ledger.paying import keys
+from bankweb.ledger import undone
+from bankweb.ledger.paying import keys, outcomes
 from bankweb.ledger.storage import outcome_rows, records, references
 from bankweb.ledger.storage.records import Record
 from bankweb.ledger.storage.unstored import unstored

@@ -2,25 +2,20 @@
 
 A single transaction is treated as a batch of one. The bank keeps each outcome until the site's database has
 stored it (:class:`.Reservation`). The site writes outcomes only through :mod:`..storage.unstored`, which
-holds them while the database fails, and reports them only through :mod:`..lookup.outcomes`.
+holds them while the database fails, and reports them only through :mod:`.outcomes`.
 """
 
 import time
 from collections.abc import Callable
 from typing import Final
 
-from django.utils import timezone
-from msgspec.structs import replace
-
 from bankweb.identity import action_log
 from bankweb.ledger.gateway import gateway, identity, mapped
-from bankweb.ledger.lookup import history, outcomes
-from bankweb.ledger.lookup.outcomes import Told
-from bankweb.ledger.paying import keys
+from bankweb.ledger.paying import keys, outcomes
 from bankweb.ledger.paying.keys import Key
+from bankweb.ledger.paying.outcomes import Told
 from bankweb.ledger.paying.resolver import outcome_resolver
-from bankweb.ledger.schemas import KeptTransaction
-from bankweb.ledger.storage.records import Record, StoredClaim, encode
+from bankweb.ledger.storage.records import Record, StoredClaim
 from bankweb.ledger.storage.unstored import unstored
 from bankweb.rest.problems import Extra, Problem
 from consensus.client.results import COMMITTED, NO_MAJORITY, REFUSED, TxResult
@@ -136,10 +131,3 @@ def _refusal_problem(result: TxResult) -> Problem:
     cause = result.detail or f"cluster {coordinator} refused until the deadline: {in_words(reason)}"
     condition = " once a majority is up and connected" if reason == NO_MAJORITY else ""
     return Problem("refused", f"{cause}; nothing was done, send it again{condition}", extra=extra)
-
-
-async def send_from_form(record: Record, key: str, owner: str) -> KeptTransaction:
-    """Send the transfer of a form; its hidden key prevents a double click from sending it twice."""
-    [(record, now)] = await send([record], key, owner)
-    first_sent = record.claim.created if record.claim else timezone.now()
-    return history.describe(replace(record, body=encode(now)), first_sent)

@@ -9,7 +9,6 @@ from django.db import connection
 from django.utils import timezone
 
 from bankweb.ledger.models import Claim
-from bankweb.ledger.paying import lost_keys
 from bankweb.ledger.storage import references, spent_keys, stored_sessions
 from bankweb.ledger.storage.records import Claiming, StoredClaim, text_of_spans, tx_ids_of
 from bankweb.rest.problems import Problem, invalid
@@ -28,8 +27,11 @@ _INSERT_CLAIM: Final = """
 """
 
 
-def claim(attempts: list[Claiming]) -> list[StoredClaim | Problem]:
-    """Claim each key that is new or vacant. Returns the claim that now holds it, or why nothing may."""
+def claim(attempts: list[Claiming], confirmed: tuple[str, int] | None = None) -> list[StoredClaim | Problem]:
+    """Claim each key that is new or vacant. Returns the claim that now holds it, or why nothing may.
+
+    ``confirmed`` is a transaction id that the database must still have (:mod:`.stored_sessions`).
+    """
     now = timezone.now()
     created = connection.ops.adapt_datetimefield_value(now)
     actors, keys = {attempt.actor for attempt in attempts}, {attempt.key for attempt in attempts}
@@ -62,7 +64,7 @@ def claim(attempts: list[Claiming]) -> list[StoredClaim | Problem]:
                 )
             else:
                 claims.append(_earlier_claim(Claim.objects.get(actor=each.actor, key=each.key)))
-        lost_keys.store_ids(cursor, _last_ids(new))
+        stored_sessions.advance_with(cursor, _highest_ids(new), confirmed)
     _insert_references(new)
     return claims
 
@@ -95,13 +97,13 @@ def refuse(requests: list[tuple[str, str, str]]) -> list[bool]:
     return are_refused
 
 
-def _last_ids(attempts: list[Claiming]) -> list[tuple[str, int]]:
-    return [(session, last) for attempt in attempts for session, _, last in attempt.tx_ids]
+def _highest_ids(attempts: list[Claiming]) -> stored_sessions.Numbers:
+    return stored_sessions.highest((session, last) for each in attempts for session, _, last in each.tx_ids)
 
 
 def announce(attempts: list[Claiming]) -> list[None]:
     """Store the references of requests that have no Idempotency-Key, before their transactions are sent."""
-    stored_sessions.advance(stored_sessions.highest(_last_ids(attempts)))
+    stored_sessions.advance(_highest_ids(attempts))
     _insert_references(attempts)
     return [None] * len(attempts)
 

@@ -7,8 +7,8 @@ from typing import NamedTuple
 
 from msgspec.structs import asdict, replace
 
+from bankweb.ledger import undone
 from bankweb.ledger.gateway import gateway, incarnation, mapped
-from bankweb.ledger.lookup import undone
 from bankweb.ledger.paying import keys
 from bankweb.ledger.schemas import BatchResult, StoredResult, Transaction
 from bankweb.ledger.storage import stored

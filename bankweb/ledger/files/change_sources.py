@@ -5,10 +5,8 @@ from collections import defaultdict
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from bankweb.ledger import schemas
+from bankweb.ledger import undone
 from bankweb.ledger.files.bulk_statuses import progress_of
-from bankweb.ledger.lookup import undone
-from bankweb.ledger.lookup.account_gaps import Gap
 from bankweb.ledger.models import Bulk, BulkChanges
 from bankweb.store import read
 from consensus.client.bulks import decode_progress
@@ -102,15 +100,3 @@ def _changes_by_bulks(account: AccountId) -> list[_Change]:
                 version, balance = values[3 * index + 1], values[3 * index + 2]
                 changes.append(_Change(ran_in, bank, version, balance, Source(*source)))
     return changes
-
-
-def gap_document(gap: Gap, known: Known) -> schemas.Gap:
-    versions = (version for incarnation, version in known if incarnation == gap.incarnation)
-    sources: list[schemas.GapSource] = []
-    for version in sorted((v for v in versions if gap.first_version <= v <= gap.last_version), reverse=True):
-        source, balance = known[gap.incarnation, version]
-        if sources and (sources[-1].bulk, sources[-1].first_version) == (source.bulk_id, version + 1):
-            sources[-1].first_version = version
-        else:
-            sources.append(schemas.GapSource(version, version, balance, source.bulk_id))
-    return schemas.Gap(gap.incarnation, gap.first_version, gap.last_version, gap.why, sources)
