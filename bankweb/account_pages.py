@@ -19,7 +19,7 @@ from bankweb.ledger.lookup.statements import with_references
 from bankweb.ledger.opening_page import open_accounts
 from bankweb.ledger.schemas import AccountReplicas, KeptTransaction
 from bankweb.orchestration import births
-from bankweb.redistribution.account_moves import describe_placement, moves_of
+from bankweb.redistribution.moving.account_moves import describe_placement, moves_of
 from bankweb.rest.problems import Problem
 
 VERSIONS_SHOWN: Final = 50

@@ -52,13 +52,13 @@ from bankweb.orchestration.clocks import clocks
 from bankweb.orchestration.consumers import WorkerConsumer
 from bankweb.orchestration.happenings import Happenings
 from bankweb.orchestration.node_connections import connections, run_at_first_connection
-from bankweb.redistribution import owners
-from bankweb.redistribution.last_traffic import keeper
-from bankweb.redistribution.partitions import partitions
-from bankweb.redistribution.partitions import records as partition_records
-from bankweb.redistribution.resizing import resizing
-from bankweb.redistribution.service import redistributions
-from bankweb.redistribution.trigger import trigger
+from bankweb.redistribution.clusters.resizing import resizing
+from bankweb.redistribution.map import owners
+from bankweb.redistribution.moving.service import redistributions
+from bankweb.redistribution.moving.trigger import trigger
+from bankweb.redistribution.partitioning.partitions import partitions
+from bankweb.redistribution.partitioning.partitions import records as partition_records
+from bankweb.redistribution.planning.last_traffic import keeper
 from bankweb.rest.body_limit import BodyLimit
 from bankweb.sockets import Paced
 from bankweb.testsets import runs

@@ -25,7 +25,7 @@ from bankweb.orchestration.experiments import (
 )
 from bankweb.prefix import without_prefix
 from bankweb.redistribution import records as redistribution_records
-from bankweb.redistribution.service import redistributions
+from bankweb.redistribution.moving.service import redistributions
 from bankweb.rest.problems import Problem
 from bankweb.testsets.runs import runs
 from consensus.supervisor.experiment_lock import ask_to_end

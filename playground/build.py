@@ -98,7 +98,7 @@ def _to_mark(shelf: dict[str, Any]) -> list[dict[str, Any]]:
 
 
 def _write(folder: Path, shelf: dict[str, Any], source: str) -> None:
-    from bankweb.redistribution import by_hand  # needs Django's apps
+    from bankweb.redistribution.partitioning import by_hand  # needs Django's apps
 
     engine = folder / "engine"
     engine.mkdir(parents=True)

@@ -28,7 +28,7 @@ from bankweb.rest.parsers import read_bytes
 from bankweb.rest.problems import Problem, brief, invalid
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView
-from consensus.client.reads import BOUND_MS_DEFAULT
+from consensus.client.delivery.reads import BOUND_MS_DEFAULT
 from consensus.client.results import VERSION_UNKNOWN, ReadValues
 from consensus.protocol.births import OPENING_MAX
 from consensus.protocol.messages.client import Level

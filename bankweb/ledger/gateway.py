@@ -31,7 +31,7 @@ from consensus.client.errors import (
 )
 from consensus.client.keyed_sessions import KeyedSessions
 from consensus.client.results import COMMITTED, REFUSED, ReadValues, TxResult
-from consensus.client.statement import Request, Statement
+from consensus.client.statements.statement import Request, Statement
 from consensus.core.bank.origin import Origin
 from consensus.protocol.births import Births
 from consensus.protocol.messages.client import Level

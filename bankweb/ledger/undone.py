@@ -22,7 +22,7 @@ from bankweb.orchestration.node_connections import connections
 from bankweb.rest.problems import Problem
 from bankweb.rest.retry import RESTORED as RESTORED
 from bankweb.store import read
-from consensus.client.reopened import may_be_reopened
+from consensus.client.bulks.reopened import may_be_reopened
 from consensus.client.results import ABORTED, COMMITTED, UNKNOWN, TxResult, cluster_of_ballot, status_name
 from consensus.core.bank.origin import Origin
 from consensus.protocol.messages.client import Status

@@ -5,14 +5,18 @@ from drf_spectacular.types import OpenApiTypes
 
 from bankweb.identity.action_log import actor_of
 from bankweb.identity.roles import is_admin
-from bankweb.redistribution import costs, documents, exchange, map_now, pictures, records, schemas, steering
-from bankweb.redistribution.documents import CELLS_MAX
+from bankweb.redistribution import records, schemas
+from bankweb.redistribution.clusters import steering
+from bankweb.redistribution.map import map_now, pictures
 from bankweb.redistribution.models import Trigger
-from bankweb.redistribution.reasons import explain_move
+from bankweb.redistribution.moving import costs, documents
+from bankweb.redistribution.moving.documents import CELLS_MAX
+from bankweb.redistribution.moving.reasons import explain_move
+from bankweb.redistribution.moving.service import redistributions
+from bankweb.redistribution.moving.trigger import trigger
+from bankweb.redistribution.planning import exchange
 from bankweb.redistribution.records import PLANNED, PLANNING
-from bankweb.redistribution.service import redistributions
 from bankweb.redistribution.traffic import gatherer
-from bankweb.redistribution.trigger import trigger
 from bankweb.rest.bodies import members, read_body
 from bankweb.rest.cursors import CURSOR, LIMIT, newest_rows, next_url
 from bankweb.rest.fields import Param, read_query

@@ -3,7 +3,10 @@
 from django.urls import path
 
 from bankweb.identity.roles import changed_by_admins, open_to_operators, open_to_viewers
-from bankweb.redistribution import api, clusters_api, epochs, partition_api
+from bankweb.redistribution import api
+from bankweb.redistribution.clusters import clusters_api
+from bankweb.redistribution.map import epochs
+from bankweb.redistribution.partitioning import partition_api
 
 DETAIL_PATH = "redistributions/<str:redistribution>/"
 COMMANDS = ("apply", "pause", "resume", "abort", "rollback")

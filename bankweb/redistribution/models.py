@@ -72,7 +72,7 @@ class Redistribution(models.Model):
     costs = models.JSONField(null=True)
     """How much the moves have blocked accounts and delayed transfers (:class:`.schemas.Costs`)."""
     timeline = models.BinaryField(null=True)
-    """The latencies and delayed transfers that :mod:`.costs` has counted, as JSON compressed with zlib."""
+    """The latencies and delayed transfers that :mod:`costs` has counted, as JSON compressed with zlib."""
 
     def __str__(self) -> str:
         return f"{self.key} {self.status}"
@@ -116,7 +116,7 @@ class Part(models.Model):
 
 
 class Clip(models.Model):
-    """The trace events of the batch ``number``, from which the stage replays it (:mod:`.batch_clips`).
+    """The trace events of the batch ``number``, from which the stage replays it (:mod:`batch_clips`).
 
     ``role`` says why the batch was chosen, such as being the slowest. A plan has one clip for each role.
     """

@@ -15,19 +15,21 @@ from bankweb.identity.action_log import actor_of
 from bankweb.identity.roles import is_admin
 from bankweb.observatory.context import place_of
 from bankweb.orchestration.bank import topology
-from bankweb.redistribution import documents, epochs, records, schemas
-from bankweb.redistribution.account_moves import describe_placement, moves_of, recently_moved_accounts
-from bankweb.redistribution.conditions import how_it_went, why_not_as_predicted
+from bankweb.redistribution import records, schemas
 from bankweb.redistribution.drains import drains
-from bankweb.redistribution.execution import is_outlived
 from bankweb.redistribution.forms import PlanForm, TraceForm, TriggerForm, UploadForm
+from bankweb.redistribution.map import epochs
 from bankweb.redistribution.models import Redistribution
-from bankweb.redistribution.observing import current_load
-from bankweb.redistribution.reasons import explain_move, explain_place
+from bankweb.redistribution.moving import documents
+from bankweb.redistribution.moving.account_moves import describe_placement, moves_of, recently_moved_accounts
+from bankweb.redistribution.moving.execution import is_outlived
+from bankweb.redistribution.moving.reasons import explain_move, explain_place
+from bankweb.redistribution.moving.service import redistributions as service
+from bankweb.redistribution.moving.trigger import trigger
+from bankweb.redistribution.planning.conditions import how_it_went, why_not_as_predicted
+from bankweb.redistribution.planning.observing import current_load
 from bankweb.redistribution.records import DONE, DRAIN, MOVE, PAUSED, PLANNED, PLANNING, RUNNING
-from bankweb.redistribution.service import redistributions as service
 from bankweb.redistribution.traffic import are_ambient, gatherer
-from bankweb.redistribution.trigger import trigger
 from bankweb.rest.bodies import members
 from bankweb.rest.problems import Problem
 from bankweb.tasks import start
@@ -327,7 +329,7 @@ async def _account_context(row: Redistribution, account_text: str) -> dict[str, 
 
 @require_safe
 async def batch_clip(request: HttpRequest, redistribution: str, number: int) -> HttpResponse:
-    """The clip from which the stage plays a batch (:mod:`.batch_clips`), or 204 if it has none."""
+    """The clip from which the stage plays a batch (:mod:`.moving.batch_clips`), or 204 if it has none."""
     clip = await records.clip(await _get_or_404(redistribution), number)
     if clip is None:
         return HttpResponse(status=204)

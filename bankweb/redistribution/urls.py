@@ -4,16 +4,12 @@ from django.urls import path
 from django.views.decorators.cache import never_cache
 
 from bankweb.identity.roles import changed_by_admins, open_to_operators, open_to_viewers
-from bankweb.redistribution import (
-    before_and_after,  # noqa: F401  (it registers with the benchmarks)
-    by_hand,
-    epochs,
-    map_picture,
-    pages,
-    partition_pages,
-    steering_pages,
-)
+from bankweb.redistribution import pages
 from bankweb.redistribution.api_urls import COMMANDS
+from bankweb.redistribution.clusters import steering_pages
+from bankweb.redistribution.map import epochs, map_picture
+from bankweb.redistribution.moving import before_and_after  # noqa: F401  (it registers with the benchmarks)
+from bankweb.redistribution.partitioning import by_hand, partition_pages
 
 DETAIL_PATH = "redistributions/<str:redistribution>/"
 CLUSTER_PATH = "shards/clusters/<int:cluster>/"

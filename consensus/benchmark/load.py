@@ -19,9 +19,9 @@ from consensus.benchmark.pace import FixedRate, Pace
 from consensus.benchmark.population import Population
 from consensus.benchmark.stream import Client, Stream
 from consensus.client.bank import BankClient
+from consensus.client.delivery.routing import Directory
 from consensus.client.errors import SecretError
 from consensus.client.outage import SECRET_REFUSED
-from consensus.client.routing import Directory
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import ClusterId
 from consensus.wording import numbered

@@ -24,11 +24,11 @@ from consensus import project
 from consensus.cli.common import command, target_bank
 from consensus.client.admin_client import AdminClient
 from consensus.client.bank import BankClient
+from consensus.client.exports.history_export import Export
+from consensus.client.exports.history_position import Position
+from consensus.client.exports.history_reading import RESET_OR_RESTORED
 from consensus.client.history import check_files
-from consensus.client.history_export import Export
-from consensus.client.history_position import Position
-from consensus.client.history_reading import RESET_OR_RESTORED
-from consensus.client.survey import survey
+from consensus.client.operations.survey import survey
 from consensus.supervisor.folder import replaced_durably
 from consensus.supervisor.position_file import Piece, PositionError, PositionFile
 

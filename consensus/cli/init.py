@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from consensus.cli.common import command, topology_edit
 from consensus.client.admin_client import AdminClient
-from consensus.client.formation import FormationError, form, wait_for_leaders
+from consensus.client.operations.formation import FormationError, form, wait_for_leaders
 
 NAME: Final = "init"
 

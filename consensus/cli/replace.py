@@ -14,10 +14,10 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from consensus.cli.common import command, topology_edit
-from consensus.client import replacement
 from consensus.client.admin_client import AdminClient
 from consensus.client.errors import ClientError
-from consensus.client.survey import Survey, survey
+from consensus.client.operations import replacement
+from consensus.client.operations.survey import Survey, survey
 from consensus.net.secret import SecretMissingError
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology

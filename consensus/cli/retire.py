@@ -11,7 +11,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from consensus.cli.common import command, target_bank, topology_edit
-from consensus.client import retirement
+from consensus.client.operations import retirement
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import ClusterId
 from consensus.redistribution import retiring

@@ -8,7 +8,7 @@ import sys
 from typing import Any, Final
 
 from consensus.cli.common import command, target_bank
-from consensus.client.rollout import RolloutError, rollout
+from consensus.client.operations.rollout import RolloutError, rollout
 from consensus.supervisor.temporary_bank import to_stderr
 
 NAME: Final = "rollout"

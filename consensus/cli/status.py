@@ -18,7 +18,7 @@ from consensus import project
 from consensus.cli.common import command, target_bank, topology_edit
 from consensus.client.admin_client import AdminClient
 from consensus.client.errors import ClientError
-from consensus.client.survey import ClusterCondition, NodeState, Survey, survey
+from consensus.client.operations.survey import ClusterCondition, NodeState, Survey, survey
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import majority

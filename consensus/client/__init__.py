@@ -2,6 +2,9 @@
 
 Call :func:`connect` to get a client; docs/howto/client.md has an example. The Django site, the shell, the
 test set runner and the benchmark use this library too.
+
+A transfer goes from ``bank.py`` through ``dispatcher.py`` and ``delivery/`` to a ``connection.py``, or else
+from ``site_client.py`` to a site. ``operations/`` and ``exports/`` use the nodes through ``admin_client.py``.
 """
 
 from consensus.client.bank import BankClient
@@ -21,7 +24,7 @@ from consensus.client.errors import (
     UnreachableError,
 )
 from consensus.client.results import BulkResult, ReadValues, TxResult
-from consensus.client.statement import Gap, Line, Statement
+from consensus.client.statements.statement import Gap, Line, Statement
 from consensus.client.sync import SyncBankClient
 from consensus.protocol.messages.client import Level
 

@@ -9,9 +9,9 @@ from collections.abc import Callable
 from typing import Final, Protocol
 
 from consensus.client import checks
-from consensus.client.reads import PendingRead, Reads
+from consensus.client.delivery.reads import PendingRead, Reads
+from consensus.client.delivery.routing import Directory
 from consensus.client.results import UNKNOWN_ACCOUNT, ReadValues
-from consensus.client.routing import Directory
 from consensus.protocol.messages.client import ReadItem
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import ACCOUNTS_MAX, AccountId

@@ -6,10 +6,10 @@ from functools import partial
 from typing import Final, Protocol
 
 from consensus.client import checks
+from consensus.client.delivery.reads import BOUND_MS_DEFAULT
+from consensus.client.delivery.session import complete_future
 from consensus.client.errors import ReadError
-from consensus.client.reads import BOUND_MS_DEFAULT
 from consensus.client.results import ReadValues, refusal_name
-from consensus.client.session import complete_future
 from consensus.protocol.messages.client import Level, Refusal
 from consensus.protocol.types import AccountId, ClusterId
 

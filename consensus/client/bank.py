@@ -19,12 +19,13 @@ from consensus.client.arguments import (
     plain,
 )
 from consensus.client.balances_call import read_balances, read_by_cluster
-from consensus.client.bulks import Save
+from consensus.client.bulks.shared import Save
 from consensus.client.connection import NodeLink
+from consensus.client.delivery.reads import WAIT_SHARE, PendingRead
+from consensus.client.delivery.session import OnDone, Pending, Session, complete_future
 from consensus.client.dispatcher import NOT_RUNNING, Dispatcher
 from consensus.client.errors import ClientError, CrossClusterError, ReadError, UnknownAccountError
 from consensus.client.keyed_sessions import KeyedSessions, ask_leader
-from consensus.client.reads import WAIT_SHARE, PendingRead
 from consensus.client.results import (
     ABORTED,
     UNKNOWN,
@@ -34,8 +35,7 @@ from consensus.client.results import (
     TxResult,
     located,
 )
-from consensus.client.session import OnDone, Pending, Session, complete_future
-from consensus.client.statement import Request, Statement
+from consensus.client.statements.statement import Request, Statement
 from consensus.net.releases import is_mismatch
 from consensus.protocol.births import OPENING_MAX, opening
 from consensus.protocol.messages.client import Level, ReadItem
@@ -283,8 +283,8 @@ class BankClient:
             IncompleteError: a transfer was not run or has no known outcome, and ``raises`` is true.
             CancelledError: with the result so far as ``error.result``, which is also in :attr:`interrupted`.
         """
-        from consensus.client.bulk_call import Call  # loads NumPy
-        from consensus.client.bulk_columns import check_transfers
+        from consensus.client.bulks.bulk_call import Call  # loads NumPy
+        from consensus.client.bulks.bulk_columns import check_transfers
 
         transfers = check_transfers(senders, receivers, amounts)
         self.require_running()
@@ -304,7 +304,7 @@ class BankClient:
         lacks, ``save`` gets the new progress. After that, the nodes may delete the outcomes that belong to
         this client.
         """
-        from consensus.client.bulk_call import Call
+        from consensus.client.bulks.bulk_call import Call
 
         self.require_running()
         return await Call(self.dispatcher.bulks, None, progress, deadline_s, save).run()
@@ -674,7 +674,7 @@ class BankClient:
 
     async def statement_for(self, request: Request, deadline_s: float | None = None) -> Statement:
         """Internal: :meth:`statement`, once its arguments are checked."""
-        from consensus.client.statement_call import read_statement  # loads NumPy
+        from consensus.client.statements.statement_call import read_statement  # loads NumPy
 
         await self._require_accounts((request.account,), deadline_s)
         self.require_running()

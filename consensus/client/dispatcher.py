@@ -14,14 +14,17 @@ from msgspec.structs import replace
 
 from consensus.client.account_count import count_accounts
 from consensus.client.arguments import check_seconds, check_tx_id, flatten
-from consensus.client.bulks import Bulks
-from consensus.client.cluster_channel import ClusterChannel
+from consensus.client.bulks.shared import Bulks
 from consensus.client.connection import NodeLink
+from consensus.client.delivery.cluster_channel import ClusterChannel
+from consensus.client.delivery.reads import Reads
+from consensus.client.delivery.resolves import PendingResolve, Resolves
+from consensus.client.delivery.routing import Directory
+from consensus.client.delivery.session import Pending, Session, Sessions, Unsettled, complete_future
+from consensus.client.delivery.settling import Settling
 from consensus.client.errors import ClientError, ClientSaturatedError, UnknownTransactionError
 from consensus.client.links import Links
 from consensus.client.outage import SECRET_REFUSED
-from consensus.client.reads import Reads
-from consensus.client.resolves import PendingResolve, Resolves
 from consensus.client.results import (
     NO_MAJORITY,
     REFUSED,
@@ -32,9 +35,6 @@ from consensus.client.results import (
     located,
     refusal_name,
 )
-from consensus.client.routing import Directory
-from consensus.client.session import Pending, Session, Sessions, Unsettled, complete_future
-from consensus.client.settling import Settling
 from consensus.protocol.cluster_list import HeardList
 from consensus.protocol.messages.client import (
     Leads,

@@ -26,8 +26,9 @@ from consensus.client.arguments import (
     check_tx_id,
 )
 from consensus.client.bank import BankClient
-from consensus.client.bulks import Save
+from consensus.client.bulks.shared import Save
 from consensus.client.checks import attach_result, read_error, require_committed, require_complete
+from consensus.client.delivery.session import OnDone, Session, complete_future
 from consensus.client.errors import (
     ClientError,
     HistoryError,
@@ -62,8 +63,7 @@ from consensus.client.results import (
     TxResult,
     from_json,
 )
-from consensus.client.session import OnDone, Session, complete_future
-from consensus.client.statement import Request, Statement, time_of
+from consensus.client.statements.statement import Request, Statement, time_of
 from consensus.net import releases
 from consensus.protocol.births import Birth, opening_count
 from consensus.protocol.messages.bulk import NOT_RUN

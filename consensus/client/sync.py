@@ -10,11 +10,11 @@ from datetime import date
 from typing import Any, Final, Self
 
 from consensus.client.bank import BankClient
-from consensus.client.bulks import Save
+from consensus.client.bulks.shared import Save
 from consensus.client.checks import attach_result
 from consensus.client.errors import ClientError
 from consensus.client.results import BulkResult, ReadValues, TxResult
-from consensus.client.statement import Statement
+from consensus.client.statements.statement import Statement
 from consensus.protocol.messages.client import Level
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId, TxId

@@ -12,12 +12,12 @@ A commit travels through these modules::
     node/history_filling.py     fetches the blocks that a node lacks from its peers
     node/inheritance.py         copies the history of a retired cluster, and answers for it
     client/history.py           asks the replicas of one cluster
-    client/account_changes.py   finds an account's versions in all clusters
-    client/statement_period.py  finds those of a period
-    client/statement_call.py    makes a page of them, with its gaps
-    client/history_reading.py   reads all clusters from a position on
-    client/history_export.py    merges them into one table
-    client/history_page.py      makes a page of them, for a program that follows the bank
+    client/statements/account_changes.py   finds an account's versions in all clusters
+    client/statements/statement_period.py  finds those of a period
+    client/statements/statement_call.py    makes a page of them, with its gaps
+    client/exports/history_reading.py   reads all clusters from a position on
+    client/exports/history_export.py    merges them into one table
+    client/exports/history_page.py      makes a page of them, for a program that follows the bank
     supervisor/position_file.py remembers how far exports have read
 
 A backup takes it further::

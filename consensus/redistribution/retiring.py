@@ -7,10 +7,10 @@ import asyncio
 import secrets
 from contextlib import suppress
 
-from consensus.client import retirement
 from consensus.client.admin_client import AdminClient, leaders_in
 from consensus.client.errors import OperatorError
-from consensus.client.retirement import STALL_S, NotDrainedError, Report
+from consensus.client.operations import retirement
+from consensus.client.operations.retirement import STALL_S, NotDrainedError, Report
 from consensus.protocol.types import AccountId, ClusterId
 from consensus.redistribution.mover import AccountMove, MoveBatch, Mover
 

@@ -23,8 +23,8 @@ from msgspec.structs import replace
 from consensus import project
 from consensus.client.admin_client import AdminClient
 from consensus.client.errors import ClientError
-from consensus.client.formation import FormationError, form, wait_for_leaders
-from consensus.client.survey import survey
+from consensus.client.operations.formation import FormationError, form, wait_for_leaders
+from consensus.client.operations.survey import survey
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
 from consensus.protocol.topology_hosts import nodes_by_host, with_new_cluster

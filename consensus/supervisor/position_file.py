@@ -21,9 +21,9 @@ from typing import BinaryIO, Final, Literal, Self
 
 import msgspec
 
-from consensus.client.history_export import Export
-from consensus.client.history_position import Position
-from consensus.client.history_reading import Gap
+from consensus.client.exports.history_export import Export
+from consensus.client.exports.history_position import Position
+from consensus.client.exports.history_reading import Gap
 from consensus.storage.files import Files
 from consensus.supervisor.folder import write_durably
 

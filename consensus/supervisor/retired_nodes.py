@@ -11,7 +11,7 @@ from typing import Final
 
 from consensus.client.admin_client import AdminClient
 from consensus.client.errors import ClientError, OperatorError
-from consensus.client.retirement import until_needless
+from consensus.client.operations.retirement import until_needless
 from consensus.protocol.topology import Cluster
 from consensus.protocol.types import NodeId
 from consensus.supervisor.folder import FolderError

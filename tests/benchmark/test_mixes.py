@@ -19,7 +19,7 @@ from consensus.benchmark.parameters import PRESETS
 from consensus.benchmark.runner import run_bench
 from consensus.benchmark.smallbank import SmallBank, cheque
 from consensus.benchmark.ycsb import Ycsb
-from consensus.client.routing import Directory
+from consensus.client.delivery.routing import Directory
 from consensus.core.bank.rules import well_formed
 from consensus.protocol.messages.client import Status, Submit
 from consensus.protocol.topology_file import generate

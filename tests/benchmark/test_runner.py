@@ -141,7 +141,7 @@ async def test_each_client_can_have_a_separate_socket(
     bank: FakeBank, admin_replies: FakeAdminReplies, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # After a stall of 150 ms, a client rightly dials the followers to ask who leads.
-    monkeypatch.setattr("consensus.client.cluster_channel.ClusterChannel.probe", lambda self: None)
+    monkeypatch.setattr("consensus.client.delivery.cluster_channel.ClusterChannel.probe", lambda self: None)
     await run_bench(
         bank.topology, SECRET, BenchOptions(clients=6, connections=6, transactions=60, warmup_s=0.0)
     )

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from bankweb.redistribution.by_hand import EXAMPLE
+from bankweb.redistribution.partitioning.by_hand import EXAMPLE
 from consensus.files.small_graph import LETTERS
 from consensus.sandbox.exercises.exercise import fragment_of
 from consensus.sandbox.fm.stories import graph_stories

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from consensus.client.bulks import Bulks
+from consensus.client.bulks.shared import Bulks
 
 
 async def waves(wanted, contended_until_s=0.0, cancelled=None):

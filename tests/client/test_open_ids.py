@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from consensus.client.bank import BankClient
+from consensus.client.delivery.session import Sessions, Unsettled
 from consensus.client.errors import ClientError, ClientSaturatedError
-from consensus.client.session import Sessions, Unsettled
 from consensus.protocol.messages.client import Open, Opened, Refusal, ResolveRequest, Submit
 from consensus.protocol.types import AMBIENT_PREFIX, OPEN_NUMBERS_MAX, TxId
 from tests.client.fake_node import SECRET
@@ -81,7 +81,7 @@ async def test_a_resolve_that_opens_a_session_asks_only_about_its_open_numbers(b
 
 @on_scripted_bank
 async def test_a_full_or_lost_session_is_replaced_unless_too_much_is_pending(bank, client, monkeypatch):
-    monkeypatch.setattr("consensus.client.session.SPAN_MAX", 2)
+    monkeypatch.setattr("consensus.client.delivery.session.SPAN_MAX", 2)
     monkeypatch.setattr("consensus.client.dispatcher.OUTSTANDING_MAX", 4)
     ids = [
         client.submit_nowait((1, -1, 2, 1), ignore, tx_id=client.new_tx_id(ambient=True)) for _ in range(4)

@@ -99,7 +99,7 @@ async def test_a_transfer_that_was_reported_as_refused_is_never_sent_afterwards(
 
 @on_scripted_bank
 async def test_many_transactions_are_cut_into_messages_of_limited_size(bank, client, monkeypatch):
-    monkeypatch.setattr("consensus.client.cluster_channel.SUBMIT_INTS_MAX", 39)
+    monkeypatch.setattr("consensus.client.delivery.cluster_channel.SUBMIT_INTS_MAX", 39)
     await asyncio.gather(*(client.submit((1, -1, 2, 1), (1, 0, 0)) for _ in range(12)))
     assert [len(each.items) for each in bank.heard(Submit)] == [5, 5, 2]
 

@@ -3,8 +3,8 @@
 import msgspec
 import pytest
 
-from consensus.client import restored
-from consensus.client.bulks import Flight, Progress, decode_progress, encode_progress
+from consensus.client.bulks import restored
+from consensus.client.bulks.shared import Flight, Progress, decode_progress, encode_progress
 from consensus.client.results import IN_DOUBT, UNKNOWN, TxResult
 from consensus.core.bank.origin import Ancestor, Origin
 from consensus.protocol.messages.bulk import NOT_RUN

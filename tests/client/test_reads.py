@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from consensus.client import reads as reads_module
 from consensus.client.bank import BankClient
+from consensus.client.delivery import reads as reads_module
 from consensus.client.errors import CrossClusterError
 from consensus.protocol.messages.client import Level, Read, ReadRefused, Refusal, Status
 from tests.client.fake_node import FakeBank, FakeNode, start_fake_bank

@@ -9,8 +9,9 @@ from typing import Any
 
 import pytest
 
-from consensus.client import dispatcher, session
+from consensus.client import dispatcher
 from consensus.client.bank import BankClient
+from consensus.client.delivery import session
 from consensus.client.errors import ClientSaturatedError, UnknownTransactionError
 from consensus.client.results import TxResult
 from consensus.protocol.messages.client import Open, Refusal, Refused, ResolveRequest, Status, Submit
@@ -22,7 +23,7 @@ from tests.waiting import until
 @pytest.fixture
 def no_resends(monkeypatch: pytest.MonkeyPatch) -> None:
     """For tests that count requests. On a busy machine, an answer may take longer than the timer."""
-    monkeypatch.setattr("consensus.client.resolves.RESEND_S", 60.0)
+    monkeypatch.setattr("consensus.client.delivery.resolves.RESEND_S", 60.0)
 
 
 async def send_unanswered_transfer(bank: FakeBank, client: BankClient) -> TxResult:

@@ -2,7 +2,7 @@
 
 from unittest.mock import Mock
 
-from consensus.client.resolves import PendingResolve, Resolves
+from consensus.client.delivery.resolves import PendingResolve, Resolves
 from consensus.protocol import codec
 from consensus.protocol.messages.client import Open, Opened, Refusal, Refused
 from consensus.protocol.types import TxId

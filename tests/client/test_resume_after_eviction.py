@@ -6,8 +6,9 @@ import secrets
 import pytest
 from msgspec.structs import replace
 
-from consensus.client import BankClient, IncompleteError, bulk_call, canaries
-from consensus.client.bulks import Flight, Resumes, decode_progress, encode_progress
+from consensus.client import BankClient, IncompleteError
+from consensus.client.bulks import bulk_call, canaries
+from consensus.client.bulks.shared import Flight, Resumes, decode_progress, encode_progress
 from consensus.core.replica.inspect import cross_cluster_outcomes
 from consensus.core.step_io import Move, Requests
 from consensus.protocol.messages.client import Open, Opened, Refusal, Refused, Submit

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from consensus.client import cluster_channel
 from consensus.client.bank import BankClient
+from consensus.client.delivery import cluster_channel
 from consensus.client.errors import ClientError
 from consensus.client.results import TxResult
 from consensus.protocol.messages.client import Leads, Open, Refusal, Refused, Status, Submit, WhoLeads

@@ -4,9 +4,10 @@ import zlib
 
 from msgspec.structs import replace
 
-from consensus.client import bulk_call, resolves
-from consensus.client.resolves import PendingResolve, Resolves
-from consensus.client.session import Pending, Session
+from consensus.client.bulks import bulk_call
+from consensus.client.delivery import resolves
+from consensus.client.delivery.resolves import PendingResolve, Resolves
+from consensus.client.delivery.session import Pending, Session
 from consensus.core.bank import migration_rules
 from consensus.core.bank.machine import NO_NUMBER
 from consensus.core.replica import admission

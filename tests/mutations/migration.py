@@ -8,7 +8,7 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from consensus.client import cluster_channel
+from consensus.client.delivery import cluster_channel
 from consensus.core.bank import migration_rules, twophase
 from consensus.core.bank.machine import Machine
 from consensus.core.bank.migration_rules import MigrationRules

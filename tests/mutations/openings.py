@@ -1,6 +1,6 @@
 """Mutations of the rules for opening accounts (docs/protocol/openings.md)."""
 
-from consensus.client.session import Pending
+from consensus.client.delivery.session import Pending
 from consensus.core.bank import migration_rules, openings
 from consensus.core.bank.migration_rules import MigrationRules
 from consensus.core.bank.state import BankState

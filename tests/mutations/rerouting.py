@@ -2,8 +2,8 @@
 
 from msgspec.structs import replace
 
-from consensus.client.cluster_channel import ClusterChannel
-from consensus.client.session import Pending
+from consensus.client.delivery.cluster_channel import ClusterChannel
+from consensus.client.delivery.session import Pending
 
 
 def _before_release(patch, act):

@@ -1,6 +1,6 @@
 """Mutations that harm only after an ill-timed kill or restore. The virtual bank detects them."""
 
-from consensus.client.bulk_call import Call
+from consensus.client.bulks.bulk_call import Call
 from consensus.core.bank.machine import Machine
 from consensus.core.bank.twophase_state import TwoPhaseState
 from consensus.net.wire import Wire

@@ -4,7 +4,7 @@ from copy import copy
 
 from msgspec.structs import replace
 
-from consensus.client.resolves import Resolves
+from consensus.client.delivery.resolves import Resolves
 from consensus.core.bank import audit, last_batch, machine
 from consensus.core.bank.migration_rules import MigrationRules
 from consensus.core.migration import source

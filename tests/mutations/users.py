@@ -1,6 +1,6 @@
 """Mutations that leave the logs valid, and harm only the bank's users. The virtual bank detects them."""
 
-from consensus.client import canaries
+from consensus.client.bulks import canaries
 from consensus.core.replica.reads import Reads
 from consensus.protocol.messages.client import Open
 

@@ -16,7 +16,7 @@ import pytest
 import uvloop
 
 from consensus.client.bank import BankClient
-from consensus.client.formation import form
+from consensus.client.operations.formation import form
 from consensus.client.operator import Operator
 from consensus.net import server, tls
 from consensus.net.dial import DialError, dial

@@ -14,9 +14,9 @@ import msgspec
 import pytest
 
 from consensus.cli import init as init_command
-from consensus.client import formation
 from consensus.client.admin_client import AdminClient
-from consensus.client.formation import FormationError, form
+from consensus.client.operations import formation
+from consensus.client.operations.formation import FormationError, form
 from tests.node.cluster import SECRET, Bank, topology
 from tests.waiting import until
 

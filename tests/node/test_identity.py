@@ -10,7 +10,7 @@ from consensus.backups.backup_file import BackupError
 from consensus.client import BankClient
 from consensus.client.admin_client import AdminClient
 from consensus.client.errors import OperatorError
-from consensus.client.formation import form
+from consensus.client.operations.formation import form
 from consensus.node.health_file import readiness
 from consensus.node.runtime import Node
 from consensus.protocol.messages.control import FEATURE_LEVEL

@@ -23,7 +23,7 @@ from consensus.cli.common import topology_edit
 from consensus.client.admin_client import AdminClient
 from consensus.client.bank import BankClient
 from consensus.client.errors import ClientError, OperatorError
-from consensus.client.rollout import RolloutError, rollout
+from consensus.client.operations.rollout import RolloutError, rollout
 from consensus.protocol import topology_file
 from consensus.redistribution.mover import AccountMove, BankResetError, Mover
 from consensus.supervisor.consistent_cut import CutError, take_cut

@@ -14,8 +14,8 @@ import pytest
 from consensus.backups import backup, restoring
 from consensus.client.admin_client import AdminClient
 from consensus.client.bank import BankClient
-from consensus.client.formation import FormationError, form
-from consensus.client.rollout import RolloutError, rollout
+from consensus.client.operations.formation import FormationError, form
+from consensus.client.operations.rollout import RolloutError, rollout
 from consensus.protocol.topology import Limits, Topology
 from consensus.protocol.topology_file import with_ports
 from consensus.protocol.topology_hosts import with_new_cluster
@@ -142,7 +142,7 @@ async def test_rollout_stops_if_a_node_does_not_come_back(
             with pytest.raises(RolloutError, match=r"has not come back within 0\.5 s, and no further node"):
                 await rollout(admin, reports.append, restart_timeout_s=0.5)
             assert len(reports) == 1
-            monkeypatch.setattr("consensus.client.survey.TIMEOUT_S", 1.0)
+            monkeypatch.setattr("consensus.client.operations.survey.TIMEOUT_S", 1.0)
             with pytest.raises(RolloutError, match=r"node \d cannot vote now;"):
                 await rollout(admin, reports.append)
             assert len(reports) == 1

@@ -115,7 +115,8 @@ async def test_the_first_example_and_an_opened_client_work_inside_an_event_loop(
 
 CTRL_C_AT_THE_SECOND_BULK = """
 import asyncio, itertools, signal, threading
-from consensus.client import bulk_call, connect
+from consensus.client.bulks import bulk_call
+from consensus.client import connect
 
 announce, count = bulk_call.Call._announce, itertools.count(1)
 

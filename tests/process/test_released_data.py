@@ -21,7 +21,7 @@ import pytest
 
 from consensus.client import connect
 from consensus.client.site_clusters import Clusters
-from consensus.client.statement import time_of
+from consensus.client.statements.statement import time_of
 from consensus.history.blocks import checked
 from consensus.storage.history import Marks
 from tests.compatibility.record_bank import (

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from consensus.client.formation import form
+from consensus.client.operations.formation import form
 from consensus.net.secret import shared_secret
 from consensus.net.tls import client_context
 from consensus.protocol import topology_file

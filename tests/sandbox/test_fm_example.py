@@ -2,7 +2,7 @@
 
 import pytest
 
-from bankweb.redistribution.by_hand import EXAMPLE, EXAMPLES
+from bankweb.redistribution.partitioning.by_hand import EXAMPLE, EXAMPLES
 from consensus.files.small_graph import graph_of
 from consensus.sandbox.fm.practice import Pass
 from consensus.sandbox.fm.stories import graph_stories

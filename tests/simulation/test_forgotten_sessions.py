@@ -14,10 +14,10 @@ from unittest.mock import Mock
 
 import pytest
 
-from consensus.client import canaries
+from consensus.client.bulks import canaries
+from consensus.client.bulks.resuming import BID_MIN
+from consensus.client.delivery.session import Session, Unsettled
 from consensus.client.results import SESSION_EXPIRED
-from consensus.client.resuming import BID_MIN
-from consensus.client.session import Session, Unsettled
 from consensus.core.bank.sessions import FORGETFUL
 from consensus.core.step_io import Move
 from consensus.protocol.messages.client import Open, Opened, Refused, Replies, ResolveRequest, Status, Submit

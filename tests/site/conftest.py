@@ -100,8 +100,10 @@ async def site(
     from bankweb.ledger.storage import unstored
     from bankweb.observatory import live
     from bankweb.orchestration import experiments, faults, node_connections, processes
-    from bankweb.redistribution import drains, last_traffic, map_now, traffic
-    from bankweb.redistribution.partitions import partitions
+    from bankweb.redistribution import drains, traffic
+    from bankweb.redistribution.map import map_now
+    from bankweb.redistribution.partitioning.partitions import partitions
+    from bankweb.redistribution.planning import last_traffic
     from bankweb.testsets import runs
 
     node_connections.forget()
@@ -118,7 +120,7 @@ async def site(
     processes.forget()
     monkeypatch.setattr(gateway, "client_factory", lambda: bank)
     monkeypatch.setattr(sending, "_allowance", sending.Allowance())
-    monkeypatch.setattr("consensus.client.history_page.Page.read", read_one_commit)
+    monkeypatch.setattr("consensus.client.exports.history_page.Page.read", read_one_commit)
     # Without the fixture ``workers``, a test plays the nodes itself, so no cluster counts as down.
     monkeypatch.setattr("bankweb.redistribution.outage.cluster_rows", list)
     # Several tests visit every route. A real build of the manual would outlive them and their event loops.

@@ -17,13 +17,13 @@ import msgspec
 from channels.testing import HttpCommunicator, WebsocketCommunicator
 from django.conf import settings
 
-from consensus.client import restored
-from consensus.client.bulks import Flight, Progress, codes_of, decode_progress, encode_progress
+from consensus.client.bulks import restored
+from consensus.client.bulks.shared import Flight, Progress, codes_of, decode_progress, encode_progress
 from consensus.client.checks import read_error
 from consensus.client.errors import ClientError, OperatorError, UnknownAccountError, UnknownTransactionError
 from consensus.client.keyed_sessions import KeyedSessions
 from consensus.client.results import BulkResult, ReadValues, Run, TxResult, from_outcome
-from consensus.client.statement import Line, Request, Statement
+from consensus.client.statements.statement import Line, Request, Statement
 from consensus.core.bank.origin import Ancestor, Origin
 from consensus.protocol import codec, seals
 from consensus.protocol.births import Birth, opening_count

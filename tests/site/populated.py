@@ -94,7 +94,7 @@ async def _create_finished_jobs() -> dict[str, Any]:
     from bankweb.lab.models import records as verdicts
     from bankweb.redistribution import records as redistributions
     from bankweb.redistribution.models import Partition, Redistribution
-    from bankweb.redistribution.partitions import records as partitions
+    from bankweb.redistribution.partitioning.partitions import records as partitions
     from consensus.benchmark.metrics import RunMetrics
 
     figures = {"cross_shard_pct": 60.0, "load_imbalance_pct": 1.0, "account_imbalance_pct": 0.0, "window": 9}

@@ -233,7 +233,7 @@ async def kill_and_restart_site(injector: FaultInjector, machines: Machines) -> 
     from bankweb.lab.models import records as lab_records
     from bankweb.ledger.files import bulks
     from bankweb.ledger.paying import resolver
-    from bankweb.redistribution import service
+    from bankweb.redistribution.moving import service
 
     await end_process(injector)
     await begin_process(
@@ -250,7 +250,7 @@ async def begin_process(machines: Machines, *recoveries: Callable[[], Awaitable[
     needs no recovery.
     """
     from bankweb.ledger.background.ambient import ambient
-    from bankweb.redistribution.trigger import trigger
+    from bankweb.redistribution.moving.trigger import trigger
     from bankweb.runs import records
 
     records.PROCESS_STARTED = datetime.datetime.now(datetime.UTC)  # type: ignore[misc]
@@ -266,7 +266,8 @@ async def end_process(injector: FaultInjector) -> None:
     from bankweb.ledger.background import ambient
     from bankweb.observatory import live
     from bankweb.orchestration import experiments, faults, node_connections, processes
-    from bankweb.redistribution import drains, latency, service, traffic, trigger
+    from bankweb.redistribution import drains, latency, traffic
+    from bankweb.redistribution.moving import service, trigger
     from bankweb.testsets import runs
 
     injector.plan()

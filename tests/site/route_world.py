@@ -93,7 +93,7 @@ class World:
         from bankweb.ledger.background.ambient import ambient
         from bankweb.ledger.files import bulks
         from bankweb.ledger.storage.unstored import unstored
-        from bankweb.redistribution.service import redistributions
+        from bankweb.redistribution.moving.service import redistributions
         from bankweb.testsets.runs import runs
 
         def is_settled() -> bool:

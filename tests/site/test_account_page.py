@@ -9,7 +9,7 @@ from asgiref.sync import sync_to_async
 from msgspec.structs import replace
 
 from consensus.client import Gap, HistoryError, Line, Statement
-from consensus.client.statement import time_of
+from consensus.client.statements.statement import time_of
 from consensus.protocol.types import KEPT_PREFIX
 from tests.site.fakes import FakeBank, FakeWorker, Site, record_of, restore_to, until
 
@@ -341,7 +341,7 @@ async def test_page_renders_when_no_node_is_connected(site: Site) -> None:
 
 
 async def test_a_restore_is_not_called_a_reset(site: Site, nodes: Workers, bank: FakeBank) -> None:
-    from bankweb.redistribution.account_moves import reset_in_words
+    from bankweb.redistribution.moving.account_moves import reset_in_words
     from bankweb.redistribution.traffic import loads
 
     loads.cache_clear()

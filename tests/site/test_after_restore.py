@@ -251,7 +251,7 @@ async def test_a_commit_that_a_restored_bank_told_is_undone_by_an_older_backup(
 @pytest.fixture
 def bank_is_in(monkeypatch):
     def set_incarnation(number):
-        for module in ("bankweb.ledger.undone", "bankweb.redistribution.service"):
+        for module in ("bankweb.ledger.undone", "bankweb.redistribution.moving.service"):
             monkeypatch.setattr(f"{module}.incarnation", lambda: number)
 
     set_incarnation(1)

@@ -63,7 +63,7 @@ class Run:
 
     async def end(self, **more):
         """The run, and the statuses of all plans, once both have ended."""
-        from bankweb.redistribution.service import redistributions
+        from bankweb.redistribution.moving.service import redistributions
 
         await self.report_until(None, **more)
         await until(lambda: not redistributions().jobs)
@@ -74,14 +74,15 @@ class Run:
 
 @pytest.fixture
 async def run(site, nodes, monkeypatch):
-    from bankweb.redistribution import planning, traffic
+    from bankweb.redistribution import traffic
+    from bankweb.redistribution.planning import making
 
-    make_plan = planning.make_plan
+    make_plan = making.make_plan
 
     async def quick_plan(sample, placement, options, on_event):
         return await make_plan(sample, placement, options | {"quick": True}, on_event)
 
-    monkeypatch.setattr(planning, "make_plan", quick_plan)
+    monkeypatch.setattr(making, "make_plan", quick_plan)
     traffic.loads()  # it listens from the site's start
     return await Run(site, nodes).begin()
 
@@ -128,7 +129,7 @@ async def test_a_plan_that_gains_nothing_is_not_applied(nodes, run, monkeypatch,
         figures = {"before": dict(FIGURES), "predicted": FIGURES | {"cross_shard_pct": predicted_pct}}
         return {"status": "planned", "reason": "", "id": "", "moves": [[1, 1, 2, 1, 0, 1, 1]], **figures}, []
 
-    monkeypatch.setattr("bankweb.redistribution.planning.make_plan", plan)
+    monkeypatch.setattr("bankweb.redistribution.planning.making.make_plan", plan)
     monkeypatch.setattr("consensus.redistribution.reservations.reservations", lambda *_: {})
     row, plans = await run.end()
     assert words in row["redistribute"]["reason"] and (plans, nodes.requests) == (["planned"], 0)
@@ -145,10 +146,12 @@ async def test_a_plan_that_gains_nothing_is_not_applied(nodes, run, monkeypatch,
     ],
 )
 async def test_cancelling_stops_the_load_and_ends_the_plan(site, nodes, run, monkeypatch, phase, statuses):
-    from bankweb.redistribution.service import redistributions
+    from bankweb.redistribution.moving.service import redistributions
 
     if phase == "planning":
-        monkeypatch.setattr("bankweb.redistribution.planning.make_plan", lambda *_: asyncio.Event().wait())
+        monkeypatch.setattr(
+            "bankweb.redistribution.planning.making.make_plan", lambda *_: asyncio.Event().wait()
+        )
     nodes.flips = phase != "moving"
     await run.report_until(phase)
     if phase == "moving":
@@ -241,7 +244,7 @@ async def test_another_load_is_refused(site, fields):
 @pytest.mark.long
 def test_the_default_bank_aborts_alike_before_and_after(monkeypatch):
     from bankweb.benchmarks.api import REDISTRIBUTED_LOAD
-    from bankweb.redistribution import before_and_after
+    from bankweb.redistribution.moving import before_and_after
 
     bank = generate()
     monkeypatch.setattr(before_and_after, "topology", lambda: bank)

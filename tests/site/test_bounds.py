@@ -23,9 +23,10 @@ from bankweb.lab.models import Verdict
 from bankweb.lab.service import lab
 from bankweb.observatory import recordings
 from bankweb.observatory.live import live_feed
-from bankweb.redistribution import account_moves, partitions
 from bankweb.redistribution import records as plans
 from bankweb.redistribution.models import Partition, Redistribution
+from bankweb.redistribution.moving import account_moves
+from bankweb.redistribution.partitioning import partitions
 from bankweb.rest.problems import Problem
 from bankweb.runs.records import now
 from consensus.redistribution.mover import MoveBatch

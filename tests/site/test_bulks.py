@@ -16,7 +16,7 @@ from django.core.files.base import ContentFile
 from django.db.models import F
 from django.test.client import BOUNDARY, MULTIPART_CONTENT, encode_multipart
 
-from consensus.client.bulks import Progress, encode_progress
+from consensus.client.bulks.shared import Progress, encode_progress
 from consensus.client.results import FENCED, OUT_OF_REACH, TxResult
 from consensus.core.bank.origin import Ancestor, Origin
 from consensus.protocol.messages.bulk import NOT_RUN

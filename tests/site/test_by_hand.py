@@ -49,7 +49,7 @@ async def test_the_planners_steps_keep_the_limit_of_the_link(site: Site) -> None
 
 
 def test_large_file_is_represented_by_a_connected_piece() -> None:
-    from bankweb.redistribution.by_hand import _query_of_file
+    from bankweb.redistribution.partitioning.by_hand import _query_of_file
 
     chain = "\n".join(["999 1000", *(f"{vertex} {vertex + 1}" for vertex in range(1, 1000))])
     query = _query_of_file(chain.encode(), "chain.hgr")
@@ -60,7 +60,7 @@ def test_large_file_is_represented_by_a_connected_piece() -> None:
     ("text", "named"), [("1 6\n1 9\n", "g.hgr:2"), ("1 3\n1 2\n", "3 vertices"), ("1 8\n1\n", "0 nets")]
 )
 def test_file_that_cannot_be_stepped_is_refused_with_its_reason(text: str, named: str) -> None:
-    from bankweb.redistribution.by_hand import _query_of_file
+    from bankweb.redistribution.partitioning.by_hand import _query_of_file
 
     with pytest.raises(ValueError, match=named):
         _query_of_file(text.encode(), "g.hgr")
@@ -68,7 +68,7 @@ def test_file_that_cannot_be_stepped_is_refused_with_its_reason(text: str, named
 
 def test_the_eight_cells_of_a_lecture_on_fiduccia_mattheyses() -> None:
     """The cells a to h, with three to five on a side."""
-    from bankweb.redistribution.by_hand import _steps
+    from bankweb.redistribution.partitioning.by_hand import _steps
 
     first = _steps("1-3-5,2-3-4,3-5-6,6-7-8,4-6,5-7", "01001101").flat.passes[0]
     start, second, *_ = first.positions

@@ -87,8 +87,9 @@ async def test_run_from_before_the_step_fails_when_the_site_starts(site: Site) -
 async def test_moves_since_a_reset_are_listed_and_earlier_ones_lock_no_account(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from bankweb.redistribution import account_moves, records
+    from bankweb.redistribution import records
     from bankweb.redistribution.models import Part, Redistribution
+    from bankweb.redistribution.moving import account_moves
     from bankweb.redistribution.traffic import loads
 
     now = records.now()

@@ -6,7 +6,12 @@ and how busy the machine was.
 
 from typing import Any
 
-from bankweb.redistribution.conditions import ascribed_speedup, conditions, how_it_went, why_not_as_predicted
+from bankweb.redistribution.planning.conditions import (
+    ascribed_speedup,
+    conditions,
+    how_it_went,
+    why_not_as_predicted,
+)
 
 LOAD = "communities, from the redistribution page"
 """The name of a workload."""

@@ -113,7 +113,7 @@ async def test_the_last_report_of_a_dead_node_does_not_hide_the_figures_after_a_
 async def test_a_paused_move_out_of_a_dropped_cluster_ends_with_its_bank(nodes, settings, tmp_path):
     from bankweb.orchestration import bank
     from bankweb.orchestration.node_connections import connections
-    from bankweb.redistribution.service import redistributions
+    from bankweb.redistribution.moving.service import redistributions
     from consensus.protocol import topology_file
 
     nodes.is_stuck = True
@@ -135,7 +135,7 @@ async def test_a_paused_move_out_of_a_dropped_cluster_ends_with_its_bank(nodes, 
 
 async def test_the_clusters_are_listed_if_one_retires_during_the_request(nodes, monkeypatch):
     from bankweb.orchestration import bank
-    from bankweb.redistribution import clusters
+    from bankweb.redistribution.clusters import states
 
     async def count_and_retire():
         counted = await count()
@@ -143,16 +143,16 @@ async def test_the_clusters_are_listed_if_one_retires_during_the_request(nodes, 
         return counted
 
     await nodes.run("clusters/3/drain")
-    clusters.drains().known_drained.clear()
-    count = clusters._sizes
-    monkeypatch.setattr(clusters, "_sizes", count_and_retire)
+    states.drains().known_drained.clear()
+    count = states._sizes
+    monkeypatch.setattr(states, "_sizes", count_and_retire)
     assert [row["id"] for row in (await nodes.site.get("/api/clusters/")).json["results"]] == [1, 2]
 
 
 @pytest.mark.parametrize("is_retired", [False, True])
 async def test_a_resize_waits_for_one_that_is_listed_as_over(nodes, monkeypatch, is_retired):
     from bankweb.orchestration import bank
-    from bankweb.redistribution import resizing
+    from bankweb.redistribution.clusters import resizing
 
     async def has_earlier_ended(*_):
         return earlier.done()

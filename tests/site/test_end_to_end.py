@@ -11,7 +11,7 @@ import websockets
 
 from consensus.cli.shell.rest import SiteBackend
 from consensus.client import HistoryError, connect, site_client
-from consensus.client.statement import Request
+from consensus.client.statements.statement import Request
 from consensus.protocol import topology_file
 from consensus.trace import fold
 from tests.process.served import RunningBank, runbank

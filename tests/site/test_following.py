@@ -7,8 +7,8 @@ import pytest
 
 from bankweb.ledger.lookup import commits
 from bankweb.orchestration.node_connections import connections
-from consensus.client.history_page import Cursor
-from consensus.client.history_position import Bookmark, Position
+from consensus.client.exports.history_page import Cursor
+from consensus.client.exports.history_position import Bookmark, Position
 from tests.site.fakes import Site, until
 from tests.site.test_people import create_user, sign_in_with_password
 from tests.site.test_personal_tokens import create_token, fast_password_hasher  # noqa: F401

@@ -58,7 +58,7 @@ async def headline(site):
 
 async def restart():
     """The nodes forget their traffic too."""
-    from bankweb.redistribution.last_traffic import keeper
+    from bankweb.redistribution.planning.last_traffic import keeper
 
     await keeper().close()
     await drain_store()
@@ -145,14 +145,15 @@ async def test_a_few_transfers_are_listed_beside_the_sample_and_a_small_file_ren
 
 
 async def test_a_load_is_live_while_it_flows_and_is_kept_afterwards(site, monkeypatch):
-    from bankweb.redistribution import map_now, traffic
+    from bankweb.redistribution import traffic
+    from bankweb.redistribution.moving import present
 
     traffic.loads()
     async with experiments().turn(Experiment(BENCHMARK, "A benchmark", "")):
         record(TOGETHER, ago_s=0)
-    monkeypatch.setattr(map_now, "SPANS_S", (600.0, 600.0))
+    monkeypatch.setattr(present, "SPANS_S", (600.0, 600.0))
     assert await headline(site) == ("flowing", 0)
-    monkeypatch.setattr(map_now, "SPANS_S", (1e-6, 1e-6))
+    monkeypatch.setattr(present, "SPANS_S", (1e-6, 1e-6))
     assert await headline(site) == ("last_traffic", 0)
     assert (await now(site))["last_traffic"]["origin"] == "load"
 
@@ -173,9 +174,9 @@ async def test_the_last_transfers_of_a_load_are_not_newer_ones_if_the_nodes_repo
 async def test_the_end_of_a_redistribution_stores_the_sample_without_an_open_map(
     site, bank_nodes, monkeypatch
 ):
-    from bankweb.redistribution import map_now
+    from bankweb.redistribution.moving import present
 
-    monkeypatch.setattr(map_now, "SPANS_S", (600.0, 600.0))  # so the move itself takes none
+    monkeypatch.setattr(present, "SPANS_S", (600.0, 600.0))  # so the move itself takes none
     record(TOGETHER, ago_s=1)
     assert (await bank_nodes.run("redistributions/move", TEARING))["last_traffic"] is None
     await restart()
@@ -204,7 +205,8 @@ async def test_the_sample_ends_with_its_bank(site, bank_nodes, monkeypatch, chan
 
 @pytest.mark.parametrize("path", ["/api/map/now/", "/shards/move/effect/"])
 async def test_a_reset_in_mid_answer_takes_opened_accounts_away(site, bank_nodes, monkeypatch, path):
-    from bankweb.redistribution import last_traffic, traffic
+    from bankweb.redistribution import traffic
+    from bankweb.redistribution.planning import last_traffic
 
     await site.sign_in()
     await now(site)
@@ -228,7 +230,7 @@ async def test_a_reset_in_mid_answer_takes_opened_accounts_away(site, bank_nodes
 
 
 async def test_open_maps_share_one_answer_and_programs_get_their_own(site, monkeypatch):
-    from bankweb.redistribution import map_now
+    from bankweb.redistribution.map import map_now
 
     made, answer = [], map_now._answer
     monkeypatch.setattr(map_now, "SHARED_S", 600.0)
@@ -289,9 +291,9 @@ async def test_after_moves_that_were_fitted_to_the_last_traffic_the_headline_is_
 async def test_transfers_after_a_plan_replace_its_prediction_and_those_that_it_has_seen(
     site, bank_nodes, monkeypatch
 ):
-    from bankweb.redistribution import map_now
+    from bankweb.redistribution.moving import present
 
-    monkeypatch.setattr(map_now, "SPANS_S", (1e-6, 1e-6))
+    monkeypatch.setattr(present, "SPANS_S", (1e-6, 1e-6))
     record(scattered_groups(), ago_s=30)
     plan = await bank_nodes.run("redistributions", {"quick": True, "dry_run": False})
     shown = (await now(site))["headline"]

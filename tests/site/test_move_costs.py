@@ -7,8 +7,9 @@ import pytest
 
 from bankweb.benchmarks.marks import Fault
 from bankweb.observatory.live import live_feed, now_us
-from bankweb.redistribution import batch_clips, costs, records
+from bankweb.redistribution import records
 from bankweb.redistribution.models import Clip
+from bankweb.redistribution.moving import batch_clips, costs
 from consensus.cli.redistribute import _costs_in_words
 from consensus.redistribution.mover import MoveBatch
 from tests.site.test_bounds import plan

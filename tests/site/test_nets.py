@@ -10,7 +10,7 @@ BILL = [1, 2, 31, 32]
 
 
 async def test_a_bill_and_its_reverse_are_one_net(site: Site, nodes: Nodes) -> None:
-    from bankweb.redistribution.account_moves import describe_placement
+    from bankweb.redistribution.moving.account_moves import describe_placement
 
     nodes.record([BILL, BILL[::-1]] * 3 + [[1, 3]])
     net = {"accounts": BILL, "transactions": 6}

@@ -13,8 +13,8 @@ from unittest.mock import AsyncMock
 import numpy as np
 import pytest
 
-from bankweb.redistribution import observing
-from bankweb.redistribution.observing import Readiness, readiness_now, readiness_of
+from bankweb.redistribution.planning import observing
+from bankweb.redistribution.planning.observing import Readiness, readiness_now, readiness_of
 from bankweb.redistribution.traffic import coverage_of, gatherer
 from consensus.redistribution.partitioner.planner import Options, plan
 from consensus.redistribution.partitioner.request import TOO_THIN
@@ -156,7 +156,7 @@ class FakeTraffic:
 @pytest.fixture
 async def traffic(site: Site, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[FakeTraffic]:
     """Fake traffic, and a planner that refuses every plan. The status "refused" thus means that it ran."""
-    from bankweb.redistribution import service
+    from bankweb.redistribution.moving import service
 
     async def make_refused_plan(*_: Any) -> tuple[dict[str, Any], list[Any]]:
         figures = {
@@ -171,8 +171,8 @@ async def traffic(site: Site, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[
     fake_traffic = FakeTraffic()
     monkeypatch.setattr(observing, "POLL_S", 0.001)
     monkeypatch.setattr(observing, "readiness_now", fake_traffic.poll)
-    monkeypatch.setattr("bankweb.redistribution.planning.make_plan", make_refused_plan)
-    monkeypatch.setattr("bankweb.redistribution.planning.refusal_of", lambda _: "")
+    monkeypatch.setattr("bankweb.redistribution.planning.making.make_plan", make_refused_plan)
+    monkeypatch.setattr("bankweb.redistribution.planning.making.refusal_of", lambda _: "")
     service.redistributions.cache_clear()
     yield fake_traffic
     await service.redistributions().close()

@@ -77,18 +77,22 @@ PAIRS = ((0, 1), (0, 30), (0, 31), (1, 30), (1, 31), (30, 31))
 
 @pytest.fixture
 async def nodes(site: Site, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Nodes]:
-    from bankweb.redistribution.service import redistributions
+    from bankweb.redistribution.moving.service import redistributions
 
     async def is_warm() -> bool:
         return False
 
     fake = Nodes()
     for name, value in {
-        "own_load.OwnLoad._send": lambda load: fake.send(load),
-        "execution.ask": fake.ask, "execution.VERIFY_S": 0.05,
-        "execution.LEAD_IN_S": 0.0, "service.REST_S": 0.01, "observing.RATE_SPAN_S": 0.01,
-        "observing.POLL_S": 0.01, "observing.OWN_RATE_SPAN_S": 0.01,
-    }.items():  # fmt: skip
+        "planning.own_load.OwnLoad._send": lambda load: fake.send(load),
+        "moving.execution.ask": fake.ask,
+        "moving.execution.VERIFY_S": 0.05,
+        "moving.execution.LEAD_IN_S": 0.0,
+        "moving.service.REST_S": 0.01,
+        "planning.observing.RATE_SPAN_S": 0.01,
+        "planning.observing.POLL_S": 0.01,
+        "planning.observing.OWN_RATE_SPAN_S": 0.01,
+    }.items():
         monkeypatch.setattr(f"bankweb.redistribution.{name}", value)
     monkeypatch.setattr("consensus.redistribution.plans.is_warm", is_warm)
     monkeypatch.setattr("consensus.redistribution.mover.BASELINE_WAIT_S", 0.0)
@@ -100,7 +104,7 @@ async def nodes(site: Site, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[No
 
 
 async def settled(site: Site, key: str) -> dict[str, Any]:
-    from bankweb.redistribution.service import redistributions
+    from bankweb.redistribution.moving.service import redistributions
 
     await until(lambda: not redistributions().jobs)
     body: dict[str, Any] = (await site.get(f"{URL}{key}/")).json
@@ -174,7 +178,7 @@ async def test_click_plans_from_an_earlier_load_but_not_from_a_lesson(
 @pytest.mark.long
 @pytest.mark.parametrize(("is_slower", "status"), [(True, "planned"), (False, "done")])
 async def test_the_button_asks_before_a_plan_that_would_slow_the_bank(site, nodes, is_slower, status):
-    from bankweb.redistribution.remarks import SLOWER
+    from bankweb.redistribution.planning.remarks import SLOWER
 
     if is_slower:  # all load is in one cluster, where everybody pays everybody
         rng = random.Random(1)
@@ -195,7 +199,7 @@ async def test_the_button_asks_before_a_plan_that_would_slow_the_bank(site, node
 async def test_a_plan_without_a_load_neither_waits_to_measure_nor_shows_a_measurement(
     site, nodes, monkeypatch
 ):
-    monkeypatch.setattr("bankweb.redistribution.execution.VERIFY_S", 3_600.0)
+    monkeypatch.setattr("bankweb.redistribution.moving.execution.VERIFY_S", 3_600.0)
     await store_plan(range(1, 4))
     await site.post(f"{URL}{PLAN_KEY}/apply/")
     assert (await settled(site, PLAN_KEY))["status"] == "done"
@@ -225,9 +229,9 @@ async def test_user_decides_while_the_plan_is_shown(
     site: Site, nodes: Nodes, monkeypatch: pytest.MonkeyPatch, command: str, status: str
 ) -> None:
     from bankweb import tasks
-    from bankweb.redistribution.service import redistributions
+    from bankweb.redistribution.moving.service import redistributions
 
-    monkeypatch.setattr("bankweb.redistribution.service.REST_S", 600.0)
+    monkeypatch.setattr("bankweb.redistribution.moving.service.REST_S", 600.0)
     key = (await site.post(URL, CLICK)).json["id"]
     await until(lambda: redistributions().active.status == "planned" and not tasks._tasks)
     assert (await site.get("/api/map/now/")).json["redistribution"]["continues"]
@@ -241,7 +245,7 @@ async def test_click_ends_if_its_transfers_get_nowhere(
     site: Site, nodes: Nodes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(nodes, "record_groups", lambda: None)
-    monkeypatch.setattr("bankweb.redistribution.observing.PATIENCE_S", 0.05)
+    monkeypatch.setattr("bankweb.redistribution.planning.observing.PATIENCE_S", 0.05)
     ended = await settled(site, (await site.post(URL, CLICK)).json["id"])
     assert (ended["cause"], ended["own_traffic"], nodes.loads_running) == ("too_little", True, 0)
     assert not experiments().holders
@@ -269,7 +273,7 @@ async def test_a_cluster_that_is_down_is_named_and_nothing_begins(
 async def test_moves_say_which_cluster_they_wait_for_and_spend_nothing_meanwhile(
     site: Site, nodes: Nodes, workers: dict[int, FakeWorker], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("bankweb.redistribution.execution.SAMPLE_S", 0.01)
+    monkeypatch.setattr("bankweb.redistribution.moving.execution.SAMPLE_S", 0.01)
     nodes.flips = False
     key = (await site.post(URL, CLICK)).json["id"]
     await until(lambda: nodes.requests)
@@ -340,7 +344,7 @@ async def test_ambient_transfers_do_not_measure_a_plan(
 
     first, second = ranges()
     ambient().sent = 1
-    monkeypatch.setattr("bankweb.redistribution.execution.VERIFY_S", 0.0)
+    monkeypatch.setattr("bankweb.redistribution.moving.execution.VERIFY_S", 0.0)
     await store_plan(range(1, 3))
     after_the_moves = traffic_report([[first.first, second.first]], now_ms() + 600_000)
     gatherer().traffic.add(1, after_the_moves)
@@ -352,7 +356,7 @@ async def test_ambient_transfers_do_not_measure_a_plan(
 async def test_nothing_compiles_beside_a_redistribution(
     site: Site, nodes: Nodes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from bankweb.redistribution import service
+    from bankweb.redistribution.moving import service
 
     compilations: list[asyncio.Task[Any] | None] = []
 
@@ -414,8 +418,8 @@ async def test_plans_follow_a_drift_that_old_traffic_would_hide(
     site: Site, nodes: Nodes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from bankweb.redistribution.models import Trigger
+    from bankweb.redistribution.moving.trigger import AutomaticTrigger
     from bankweb.redistribution.traffic import gatherer, now_ms
-    from bankweb.redistribution.trigger import AutomaticTrigger
 
     stopped_ms = now_ms()  # the traffic must not age while a slow machine plans
     monkeypatch.setattr("bankweb.redistribution.traffic.now_ms", lambda: stopped_ms)
@@ -455,7 +459,7 @@ async def test_names_are_on_the_map_in_moves_and_in_the_export(
 ) -> None:
     from consensus.redistribution.partitioner.hgr import parse
 
-    for module in ("pictures", "planning", "exchange"):
+    for module in ("map.pictures", "planning.making", "planning.exchange"):
         monkeypatch.setattr(f"bankweb.redistribution.{module}.names", lambda: {1: "Zoë\n2", 31: "Bob"})
     nodes.record([[1, 31]] * 9)
     plan = (await site.post(URL, {"traffic": "few"})).json
@@ -513,8 +517,8 @@ async def test_click_ends_if_its_transfers_flow_but_teach_nothing(
     from bankweb.redistribution.traffic import loads
 
     monkeypatch.setattr(loads(), "reset_ms", float("inf"))  # it hides all traffic from the window
-    monkeypatch.setattr("bankweb.redistribution.observing.RATE_SPAN_S", 3.0)
-    monkeypatch.setattr("bankweb.redistribution.observing.PATIENCE_S", 0.2)
+    monkeypatch.setattr("bankweb.redistribution.planning.observing.RATE_SPAN_S", 3.0)
+    monkeypatch.setattr("bankweb.redistribution.planning.observing.PATIENCE_S", 0.2)
     ended = await settled(site, (await site.post(URL, CLICK | {"traffic": "own"})).json["id"])
     assert (ended["cause"], nodes.loads_running) == ("too_little", 0)
 
@@ -522,7 +526,7 @@ async def test_click_ends_if_its_transfers_flow_but_teach_nothing(
 async def test_plan_from_before_a_reset_or_restore_is_not_applied(
     site: Site, nodes: Nodes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for module in ("redistribution.service", "ledger.undone"):
+    for module in ("redistribution.moving.service", "ledger.undone"):
         monkeypatch.setattr(f"bankweb.{module}.incarnation", lambda: present)
     present = 1
     nodes.record([[1, 31], [2, 32]])
@@ -550,7 +554,7 @@ async def test_a_bank_of_one_cluster_offers_no_redistribution(site, settings, tm
 
 
 async def test_a_plan_that_is_stopped_has_the_effect_of_the_moves_made(site: Site, nodes: Nodes) -> None:
-    from bankweb.redistribution.service import redistributions
+    from bankweb.redistribution.moving.service import redistributions
 
     nodes.record([[1, 31], [2, 32], [29, 59], [30, 60]] * 50, ago_s=30.0)
     await store_plan(range(1, 31))

@@ -139,7 +139,7 @@ async def test_pages_and_the_live_state_follow_the_reports_of_the_present_incarn
 ):
     from bankweb.observatory.live import live_feed
     from bankweb.orchestration import births
-    from bankweb.redistribution.owners import OwnersWatch
+    from bankweb.redistribution.map.owners import OwnersWatch
 
     status = workers[4].status | {"births": [[60, 0], [70, 2]]}
     monkeypatch.setattr(type(workers[4]), "status", status)

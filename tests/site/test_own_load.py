@@ -48,16 +48,21 @@ class Client:
 
 @pytest.fixture
 async def client(site, monkeypatch):
-    from bankweb.redistribution.service import redistributions
+    from bankweb.redistribution.moving.service import redistributions
 
     fake = Client()
     monkeypatch.setattr("bankweb.ledger.gateway.client_factory", lambda: fake)
     for name, value in {
-        "own_load._transfers": lambda _: cycle(GROUPS), "own_load.CLIENTS": 4, "own_load.TRANSFERS_MIN": 500,
-        "execution.ask": fake.nodes.ask, "execution.VERIFY_S": 0.05,
-        "execution.LEAD_IN_S": 0.0, "service.REST_S": 0.01, "observing.OWN_RATE_SPAN_S": 0.01,
-        "observing.POLL_S": 0.01,
-    }.items():  # fmt: skip
+        "planning.own_load._transfers": lambda _: cycle(GROUPS),
+        "planning.own_load.CLIENTS": 4,
+        "planning.own_load.TRANSFERS_MIN": 500,
+        "moving.execution.ask": fake.nodes.ask,
+        "moving.execution.VERIFY_S": 0.05,
+        "moving.execution.LEAD_IN_S": 0.0,
+        "moving.service.REST_S": 0.01,
+        "planning.observing.OWN_RATE_SPAN_S": 0.01,
+        "planning.observing.POLL_S": 0.01,
+    }.items():
         monkeypatch.setattr(f"bankweb.redistribution.{name}", value)
     redistributions.cache_clear()
     yield fake
@@ -69,16 +74,16 @@ async def client(site, monkeypatch):
 @pytest.fixture
 def planner(monkeypatch):
     """It waits until ``may_end`` is set."""
-    from bankweb.redistribution import planning
+    from bankweb.redistribution.planning import making
 
-    gate, make_plan = SimpleNamespace(has_begun=False, may_end=asyncio.Event()), planning.make_plan
+    gate, make_plan = SimpleNamespace(has_begun=False, may_end=asyncio.Event()), making.make_plan
 
     async def held(*arguments):
         gate.has_begun = True
         await gate.may_end.wait()
         return await make_plan(*arguments)
 
-    monkeypatch.setattr(planning, "make_plan", held)
+    monkeypatch.setattr(making, "make_plan", held)
     return gate
 
 
@@ -103,7 +108,7 @@ async def test_zero_transfers_fill_the_window_the_planner_is_alone_and_accounts_
 
 
 async def test_the_load_thins_out_while_the_site_is_late_and_then_grows_again(client, monkeypatch):
-    from bankweb.redistribution import own_load
+    from bankweb.redistribution.planning import own_load
 
     monkeypatch.setattr(own_load, "CLIENTS", 32)
     monkeypatch.setattr(own_load, "PACE_S", 0.01)
@@ -123,7 +128,7 @@ async def test_the_load_thins_out_while_the_site_is_late_and_then_grows_again(cl
 
 @pytest.mark.parametrize(("second", "most"), [((31, 2), 1), ((1, 2), 1), ((2, 32), 2)])
 async def test_a_zero_transfer_waits_where_a_payment_would_meet_a_lock(client, second, most):
-    from bankweb.redistribution.own_load import ZeroSender
+    from bankweb.redistribution.planning.own_load import ZeroSender
 
     sender = ZeroSender(client)
     both = asyncio.gather(sender.send(1, 31), sender.send(*second))
@@ -135,16 +140,16 @@ async def test_a_zero_transfer_waits_where_a_payment_would_meet_a_lock(client, s
 
 async def test_a_plan_does_not_move_the_accounts_that_a_user_has_just_used(site, client, monkeypatch):
     from bankweb.ledger.spared import spared
-    from bankweb.redistribution import planning
+    from bankweb.redistribution.planning import making
     from bankweb.redistribution.traffic import gatherer
 
-    locked, make_plan = [], planning.make_plan
+    locked, make_plan = [], making.make_plan
 
     async def noting(sample, placement, options, observer):
         locked.extend(options["locked"])
         return await make_plan(sample, placement, options, observer)
 
-    monkeypatch.setattr(planning, "make_plan", noting)
+    monkeypatch.setattr(making, "make_plan", noting)
     spared().note([3, 33])
     client.nodes.record([[5, 40]])  # from a shell
     await gatherer().gather(fresh_s=0.0)
@@ -171,14 +176,14 @@ async def test_a_failed_plan_says_that_it_has_sent_transfers(site, client, monke
     async def fail(*_):
         raise PlanError("out of memory")
 
-    monkeypatch.setattr("bankweb.redistribution.planning.make_plan", fail)
+    monkeypatch.setattr("bankweb.redistribution.planning.making.make_plan", fail)
     failed = await settled(site, (await site.post(URL, CLICK)).json["id"])
     assert (failed["status"], failed["own_traffic"], client.open) == ("failed", True, 0)
 
 
 async def test_the_count_goes_on_if_no_account_has_moved(site, client, monkeypatch):
     """Nothing is waited for then, so a new count would cover only an instant."""
-    from bankweb.redistribution.service import redistributions
+    from bankweb.redistribution.moving.service import redistributions
 
     counted = []
 
@@ -196,7 +201,7 @@ async def test_the_count_goes_on_if_no_account_has_moved(site, client, monkeypat
 async def test_a_benchmark_is_the_load_that_a_plan_names(site, client, monkeypatch):
     benchmark = SimpleNamespace(name="mine", progress={"ended": 1})
     for module in ("observing", "conditions"):
-        monkeypatch.setattr(f"bankweb.redistribution.{module}.current_load", lambda: benchmark)
+        monkeypatch.setattr(f"bankweb.redistribution.planning.{module}.current_load", lambda: benchmark)
     plan = await settled(
         site, (await site.post(URL, {**CLICK, "dry_run": True, "traffic": "own"})).json["id"]
     )

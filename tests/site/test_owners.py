@@ -13,7 +13,8 @@ from typing import Any
 
 import pytest
 
-from bankweb.redistribution import owners, traffic
+from bankweb.redistribution import traffic
+from bankweb.redistribution.map import owners
 from tests.site.fakes import FakeWorker, until
 
 STATUS_AFTER_MOVES = {"incarnation": 1, "epoch": 2}

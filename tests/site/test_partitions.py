@@ -32,7 +32,7 @@ def three_cliques_hgr() -> str:
 
 @pytest.fixture
 async def fresh_partitions(site: Site) -> AsyncIterator[None]:
-    from bankweb.redistribution.partitions import partitions
+    from bankweb.redistribution.partitioning.partitions import partitions
 
     partitions.cache_clear()
     yield
@@ -42,7 +42,7 @@ async def fresh_partitions(site: Site) -> AsyncIterator[None]:
 
 async def wait_for_partitioner(wait_s: float = 90.0) -> None:
     """Wait until no job is queued or running. This can be slow: the partitioner first loads compiled code."""
-    from bankweb.redistribution.partitions import partitions
+    from bankweb.redistribution.partitioning.partitions import partitions
 
     async with asyncio.timeout(wait_s):
         while partitions().waiting or partitions().running is not None:  # noqa: ASYNC110 (polls)
@@ -94,7 +94,7 @@ async def test_graph_with_as_many_edges_as_vertices_is_read_by_its_name(
 
 
 def test_picture_counts_the_cut_nets_and_those_of_random_parts() -> None:
-    from bankweb.redistribution.partition_picture import picture
+    from bankweb.redistribution.partitioning.partition_picture import picture
     from consensus.redistribution.partitioner.hgr import parse
 
     drawn = picture(parse(b"4 4\n1 2\n3 4\n1 2 3\n2 3 4\n", "a.hgr"), [0, 1, 1, 1])
@@ -104,7 +104,7 @@ def test_picture_counts_the_cut_nets_and_those_of_random_parts() -> None:
 
 
 def test_a_large_graph_is_drawn_by_a_sample_and_counted_whole() -> None:
-    from bankweb.redistribution.partition_picture import SAMPLE_PINS, picture
+    from bankweb.redistribution.partitioning.partition_picture import SAMPLE_PINS, picture
     from consensus.redistribution.partitioner.hgr import parse
 
     chain = "".join(f"{vertex} {vertex + 1}\n" for vertex in range(1, 6_000))
@@ -118,7 +118,7 @@ def test_a_large_graph_is_drawn_by_a_sample_and_counted_whole() -> None:
 
 
 def test_a_cut_net_leaves_each_of_its_parts_by_one_line() -> None:
-    from bankweb.redistribution.partition_picture import picture
+    from bankweb.redistribution.partitioning.partition_picture import picture
     from consensus.redistribution.partitioner.hgr import parse
 
     drawn = picture(parse(b"1 20\n1 2 3 11 12 13\n", "a.hgr"), [0] * 10 + [1] * 10)
@@ -130,7 +130,7 @@ def test_a_cut_net_leaves_each_of_its_parts_by_one_line() -> None:
 
 @pytest.mark.parametrize("count", [2, 3, 4, 7, 64])
 def test_part_labels_lie_inside_the_picture(count: int) -> None:
-    from bankweb.redistribution.partition_picture import SIZE, picture
+    from bankweb.redistribution.partitioning.partition_picture import SIZE, picture
     from consensus.redistribution.partitioner.hgr import parse
 
     partition_picture = picture(parse(f"0 {count}".encode(), "a.hgr"), list(range(count)))
@@ -146,7 +146,7 @@ def test_part_labels_lie_inside_the_picture(count: int) -> None:
 def test_cleanup_tolerates_a_file_that_another_upload_just_removed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from bankweb.redistribution import partitions
+    from bankweb.redistribution.partitioning import partitions
 
     monkeypatch.setattr(partitions, "path", lambda file: tmp_path / file)
     # A dangling link acts like a file that vanishes after the directory was listed.
@@ -184,7 +184,7 @@ async def test_invalid_file_is_refused_with_the_reason_over_rest_and_in_the_form
 async def test_example_is_partitioned_and_a_rerun_with_more_parts_is_cancelled(
     site: Site, fresh_partitions: None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from bankweb.redistribution.partitions import Partitions, partitions
+    from bankweb.redistribution.partitioning.partitions import Partitions, partitions
 
     fake_partitioner = """import json, sys
 open(sys.argv[sys.argv.index("--output") + 1], "w").write("0\\n" * 4 + "1\\n" * 4)

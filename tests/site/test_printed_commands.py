@@ -12,7 +12,7 @@ from django.template.loader import render_to_string
 from django.utils.html import strip_tags
 
 from bankweb.lab import service
-from bankweb.redistribution import partitions
+from bankweb.redistribution.partitioning import partitions
 from consensus.cli import backup as backup_command
 from consensus.cli.common import judged_program, topology_edit
 from consensus.cli.common.command import UsageError

@@ -46,14 +46,15 @@ class FakeLeader:
 
 @pytest.fixture
 async def leader(site: Site, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[FakeLeader]:
-    from bankweb.redistribution import service, traffic
+    from bankweb.redistribution import traffic
+    from bankweb.redistribution.moving import service
 
     fake_leader = FakeLeader()
-    monkeypatch.setattr("bankweb.redistribution.planning.refusal_of", lambda _: "")
+    monkeypatch.setattr("bankweb.redistribution.planning.making.refusal_of", lambda _: "")
     traffic.gatherer.cache_clear()
     service.redistributions.cache_clear()
-    monkeypatch.setattr("bankweb.redistribution.execution.ask", fake_leader.ask)
-    monkeypatch.setattr("bankweb.redistribution.execution.VERIFY_S", 0.0)
+    monkeypatch.setattr("bankweb.redistribution.moving.execution.ask", fake_leader.ask)
+    monkeypatch.setattr("bankweb.redistribution.moving.execution.VERIFY_S", 0.0)
     yield fake_leader
     await service.redistributions().close()
     service.redistributions.cache_clear()
@@ -90,7 +91,7 @@ async def get_redistribution(site: Site) -> dict[str, Any]:
 
 async def restart_service() -> None:
     """Simulate a restart of the site by replacing its redistribution service."""
-    from bankweb.redistribution import service
+    from bankweb.redistribution.moving import service
 
     await service.redistributions().close()
     service.redistributions.cache_clear()
@@ -98,7 +99,7 @@ async def restart_service() -> None:
 
 
 async def wait_for_result(site: Site) -> dict[str, Any]:
-    from bankweb.redistribution.service import redistributions
+    from bankweb.redistribution.moving.service import redistributions
 
     await until(lambda: redistributions().execution is None)
     return await get_redistribution(site)
@@ -107,7 +108,7 @@ async def wait_for_result(site: Site) -> dict[str, Any]:
 async def test_planning_continues_after_the_client_disconnects(
     site: Site, leader: FakeLeader, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from bankweb.redistribution import service
+    from bankweb.redistribution.moving import service
 
     search_started, may_finish = asyncio.Event(), asyncio.Event()
 
@@ -117,7 +118,7 @@ async def test_planning_continues_after_the_client_disconnects(
         refusal = {"status": "refused", "reason": "r", "id": "", "moves": []}
         return {**refusal, "before": FIGURES, "predicted": FIGURES}, []
 
-    monkeypatch.setattr("bankweb.redistribution.planning.make_plan", slow_plan)
+    monkeypatch.setattr("bankweb.redistribution.planning.making.make_plan", slow_plan)
     request = asyncio.create_task(service.redistributions().plan({}, ""))
     await search_started.wait()
     request.cancel()  # the client hung up
@@ -137,14 +138,14 @@ async def test_plan_keeps_the_status_planning_until_its_result_can_be_stored(
     site: Site, leader: FakeLeader, database: DatabaseFaults, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from bankweb import decisions
-    from bankweb.redistribution import service
+    from bankweb.redistribution.moving import service
 
     async def plan_and_fill_database(*_: Any) -> tuple[dict[str, Any], list[Any]]:
         database.fail("full", 1)
         return await refused_plan()
 
     monkeypatch.setattr(decisions, "RETRY_S", 0.001)
-    monkeypatch.setattr("bankweb.redistribution.planning.make_plan", plan_and_fill_database)
+    monkeypatch.setattr("bankweb.redistribution.planning.making.make_plan", plan_and_fill_database)
     await site.sign_in()
     answer = await site.form("/redistributions/", do="plan")
     await until(lambda: service.redistributions().planning is None)
@@ -160,12 +161,12 @@ async def test_plan_keeps_the_status_planning_until_its_result_can_be_stored(
 async def test_exception_in_planning_fails_the_plan_and_is_logged(
     site: Site, leader: FakeLeader, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    from bankweb.redistribution import service
+    from bankweb.redistribution.moving import service
 
     async def broken_plan(*_: Any) -> None:
         raise RuntimeError("a defect")
 
-    monkeypatch.setattr("bankweb.redistribution.planning.make_plan", broken_plan)
+    monkeypatch.setattr("bankweb.redistribution.planning.making.make_plan", broken_plan)
     await site.sign_in()
     await site.form("/redistributions/", do="plan")
     await until(lambda: not service.redistributions().jobs)
@@ -180,7 +181,8 @@ def shown_commands(page: str) -> list[str]:
 
 
 async def test_too_little_traffic_is_refused_without_a_search(site: Site) -> None:
-    from bankweb.redistribution import service, traffic
+    from bankweb.redistribution import traffic
+    from bankweb.redistribution.moving import service
 
     service.redistributions.cache_clear()
     traffic.gatherer.cache_clear()
@@ -204,7 +206,7 @@ async def test_page_of_a_plan_without_gain_suggests_the_next_step(
         refusal = {"status": "refused", "reason": reason, "id": "", "moves": [], "table": []}
         return {**refusal, "before": before, "predicted": after}, []
 
-    monkeypatch.setattr("bankweb.redistribution.planning.make_plan", plan_without_gain)
+    monkeypatch.setattr("bankweb.redistribution.planning.making.make_plan", plan_without_gain)
     key = (await site.post("/api/redistributions/", {})).json["id"]
     await site.sign_in()
     page = (await site.get(f"/redistributions/{key}/", token=None)).text
@@ -250,7 +252,7 @@ async def test_abort_stops_the_search_for_a_placement(
         finally:
             search_ended.set()
 
-    monkeypatch.setattr("bankweb.redistribution.planning.make_plan", endless_search)
+    monkeypatch.setattr("bankweb.redistribution.planning.making.make_plan", endless_search)
     request = asyncio.create_task(site.post("/api/redistributions/", {}))
     await asyncio.wait_for(search_started.wait(), 20)
     (row,) = (await site.get("/api/redistributions/")).json["results"]
@@ -266,9 +268,9 @@ async def test_abort_stops_the_search_for_a_placement(
 async def test_every_plan_is_in_the_action_log(
     site: Site, leader: FakeLeader, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from bankweb.redistribution import service
+    from bankweb.redistribution.moving import service
 
-    monkeypatch.setattr("bankweb.redistribution.planning.make_plan", refused_plan)
+    monkeypatch.setattr("bankweb.redistribution.planning.making.make_plan", refused_plan)
     await site.sign_in()
     await site.form("/redistributions/", do="plan")
     await until(lambda: not service.redistributions().jobs)
@@ -336,7 +338,8 @@ async def test_pause_survives_a_restart_and_resume_moves_the_rest(site: Site, le
 async def test_traffic_after_the_move_is_counted_even_if_nodes_report_it_slowly(
     site: Site, leader: FakeLeader, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from bankweb.redistribution import execution, traffic
+    from bankweb.redistribution import traffic
+    from bankweb.redistribution.moving import execution
 
     clock_ms = 1_000_000.0
     gatherer = traffic.gatherer()
@@ -348,7 +351,7 @@ async def test_traffic_after_the_move_is_counted_even_if_nodes_report_it_slowly(
 
     for module in (execution, traffic):
         monkeypatch.setattr(module, "now_ms", lambda: clock_ms)
-    monkeypatch.setattr("bankweb.redistribution.execution.VERIFY_S", 0.1)
+    monkeypatch.setattr("bankweb.redistribution.moving.execution.VERIFY_S", 0.1)
     monkeypatch.setattr(gatherer, "gather", gather_slowly)
     leader.finishes_parts = True
     await store_plan(range(1, 3))
@@ -359,9 +362,10 @@ async def test_traffic_after_the_move_is_counted_even_if_nodes_report_it_slowly(
 async def test_pause_is_refused_in_the_verify_phase(
     site: Site, leader: FakeLeader, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from bankweb.redistribution import service, traffic
+    from bankweb.redistribution import traffic
+    from bankweb.redistribution.moving import service
 
-    monkeypatch.setattr("bankweb.redistribution.execution.VERIFY_S", 600.0)
+    monkeypatch.setattr("bankweb.redistribution.moving.execution.VERIFY_S", 600.0)
     traffic.gatherer().traffic.add(1, traffic_report([[1, 2]], traffic.now_ms()))
     leader.finishes_parts = True
     await store_plan(range(1, 3))
@@ -398,7 +402,8 @@ async def test_live_feed_and_api_show_the_search_and_the_result_of_a_plan(
     site: Site, leader: FakeLeader, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from bankweb.observatory.live import live_feed
-    from bankweb.redistribution import service, traffic
+    from bankweb.redistribution import traffic
+    from bankweb.redistribution.moving import service
 
     moves = [[account, 1, 2, 1, 0, 1, 1] for account in range(1, 31)]
     # "hg" stands for the hypergraph that the partitioner works on, and "mig" for migration.
@@ -418,7 +423,7 @@ async def test_live_feed_and_api_show_the_search_and_the_result_of_a_plan(
             "before": dict(FIGURES), "predicted": after,
         }, events  # fmt: skip
 
-    monkeypatch.setattr("bankweb.redistribution.planning.make_plan", make_plan)
+    monkeypatch.setattr("bankweb.redistribution.planning.making.make_plan", make_plan)
     monkeypatch.setattr("bankweb.redistribution.latency.LatencyWatch.tps", lambda *_: 100.0)
     idle = (await site.post("/api/redistributions/", {"dry_run": True})).json
     assert idle["before"]["throughput_tps"] is None, "only the traffic that a plan is for has a throughput"
@@ -449,8 +454,8 @@ async def test_live_feed_and_api_show_the_search_and_the_result_of_a_plan(
 
 async def test_api_and_pages_explain_why_an_account_moved(site: Site, leader: FakeLeader) -> None:
     from bankweb.redistribution import records
-    from bankweb.redistribution.account_moves import moves_of
     from bankweb.redistribution.models import Redistribution
+    from bankweb.redistribution.moving.account_moves import moves_of
     from bankweb.redistribution.traffic import gatherer
 
     # Each move has: account, source, target, saved, here, there, load.
@@ -522,8 +527,8 @@ async def test_api_and_pages_explain_why_an_account_moved(site: Site, leader: Fa
 
 
 def test_a_move_says_that_trial_transfers_were_counted() -> None:
-    from bankweb.redistribution.account_moves import _reason_text
     from bankweb.redistribution.models import Redistribution
+    from bankweb.redistribution.moving.account_moves import _reason_text
 
     assert _reason_text(Redistribution(own_traffic=True), 4, 1, 1, 4, 5) == (
         "The plan counted its transactions, including the site's trial transfers of 0: 5 with cluster 1 and "
@@ -533,7 +538,7 @@ def test_a_move_says_that_trial_transfers_were_counted() -> None:
 
 async def test_moves_that_a_stopped_plan_did_not_make_are_not_told(site: Site, leader: FakeLeader) -> None:
     from bankweb.redistribution import records
-    from bankweb.redistribution.account_moves import moves_of
+    from bankweb.redistribution.moving.account_moves import moves_of
     from consensus.redistribution.mover import MoveBatch
 
     await store_plan(range(1, 5))
@@ -556,7 +561,7 @@ async def test_moves_that_a_stopped_plan_did_not_make_are_not_told(site: Site, l
 def test_a_place_is_explained_from_the_window_of_the_plan() -> None:
     from bankweb.redistribution import records
     from bankweb.redistribution.models import Redistribution
-    from bankweb.redistribution.reasons import explain_place
+    from bankweb.redistribution.moving.reasons import explain_place
 
     picture = {
         "per_dot": 1,
@@ -577,7 +582,7 @@ def test_a_place_is_explained_from_the_window_of_the_plan() -> None:
 
 
 async def test_moved_account_is_described_with_its_savings(site: Site, leader: FakeLeader) -> None:
-    from bankweb.redistribution.account_moves import describe_placement
+    from bankweb.redistribution.moving.account_moves import describe_placement
     from bankweb.redistribution.traffic import gatherer, loads, now_ms
 
     loads.cache_clear()
@@ -595,7 +600,7 @@ async def test_recent_transactions_are_all_counted_until_the_bank_is_reset(
     site: Site, leader: FakeLeader
 ) -> None:
     from bankweb import store
-    from bankweb.redistribution.account_moves import describe_placement
+    from bankweb.redistribution.moving.account_moves import describe_placement
     from bankweb.redistribution.traffic import gatherer, loads, now_ms
 
     loads.cache_clear()
@@ -629,7 +634,7 @@ async def test_recent_transactions_are_all_counted_until_the_bank_is_reset(
 async def test_apply_and_its_action_log_entry_are_stored_atomically(
     site: Site, leader: FakeLeader, database: DatabaseFaults, failing_access: int
 ) -> None:
-    from bankweb.redistribution.service import redistributions
+    from bankweb.redistribution.moving.service import redistributions
 
     await store_plan(range(1, 3))
     database.fail("full", failing_access)

@@ -21,7 +21,7 @@ async def test_ids_that_do_not_fit_their_session_are_held_in_the_next(monkeypatc
     client = BankClient(generate(1, 3, 10, 10), "")
     monkeypatch.setattr(client, "start", partial(client.start, clusters=[]))  # it connects to no node
     monkeypatch.setattr(gateway, "client_factory", lambda: client)
-    monkeypatch.setattr("consensus.client.session.SPAN_MAX", 8)
+    monkeypatch.setattr("consensus.client.delivery.session.SPAN_MAX", 8)
     site = gateway.Gateway()
     await site.reserve(4)
     second = await site.reserve(6)
@@ -75,7 +75,7 @@ async def test_a_key_answers_with_a_resolved_item_after_the_bank_and_the_list_ha
     assert [each["outcome"] for each in (await send()).json["results"]] == ["committed"] * 2
 
 
-@on_virtual_bank(Setup(clusters=1, nodes=1, constants={"consensus.client.session:SPAN_MAX": 8}))
+@on_virtual_bank(Setup(clusters=1, nodes=1, constants={"consensus.client.delivery.session:SPAN_MAX": 8}))
 async def test_twenty_batches_at_once_run_and_their_outcomes_go_once_they_are_stored(bank, monkeypatch):
     monkeypatch.setattr(gateway, "client_factory", bank.client)
     site, batch = gateway.Gateway(), [((1, -1, 2, 1), ())] * 4
@@ -91,7 +91,7 @@ async def test_twenty_batches_at_once_run_and_their_outcomes_go_once_they_are_st
 
 
 @pytest.mark.long
-@on_virtual_bank(Setup(clusters=1, nodes=1, constants={"consensus.client.session:SPAN_MAX": 32}))
+@on_virtual_bank(Setup(clusters=1, nodes=1, constants={"consensus.client.delivery.session:SPAN_MAX": 32}))
 async def test_the_bank_holds_the_outcomes_of_only_a_few_large_batches_at_a_time(bank, monkeypatch):
     monkeypatch.setattr(gateway, "client_factory", bank.client)
     monkeypatch.setattr(gateway, "BATCH_OUTSTANDING_MAX", 1)

@@ -171,7 +171,7 @@ async def test_every_changing_route_answers_as_declared(bank, world, document, c
     monkeypatch.setattr("bankweb.orchestration.growth.add_in_place_of", AsyncMock(return_value=2))
     await site.post("/api/clusters/1/resize/", {"nodes": 5})
     retirement = Retirement(1, 2, [1], "it is retired")
-    monkeypatch.setattr("bankweb.redistribution.retiring.retire", AsyncMock(return_value=retirement))
+    monkeypatch.setattr("bankweb.redistribution.clusters.retiring.retire", AsyncMock(return_value=retirement))
     await site.post("/api/clusters/1/retire/", {"into": 2})
     await site.post(
         f"/api/transactions/loaded/{'0' * 64}/", {"senders": [1], "receivers": [2], "amounts": [1]}

@@ -8,7 +8,7 @@ from datetime import UTC, date, datetime
 import pytest
 
 from consensus.client import Gap, HistoryError, Line, ReadError, ReadValues, Statement
-from consensus.client.statement import Request, time_of
+from consensus.client.statements.statement import Request, time_of
 from tests.site.fakes import FakeBank, Site
 
 URL, CSV = "/api/accounts/1/statement/", "/api/accounts/1/statement.csv"

@@ -83,7 +83,7 @@ class Nodes(dict):
         return await self.ended((await self.post(path, body))["id"])
 
     async def ended(self, key):
-        from bankweb.redistribution.service import redistributions
+        from bankweb.redistribution.moving.service import redistributions
 
         await until(lambda: not redistributions().jobs)
         await self.report()
@@ -107,10 +107,10 @@ async def nodes(site, monkeypatch):
     from bankweb.orchestration.liveness import UnblockedClock
     from bankweb.orchestration.node_connections import connections
     from bankweb.orchestration.nodes import cluster_rows
-    from bankweb.redistribution import service
+    from bankweb.redistribution.moving import service
 
     monkeypatch.setattr("bankweb.redistribution.outage.cluster_rows", cluster_rows)
-    monkeypatch.setattr("bankweb.redistribution.execution.VERIFY_S", 0.0)
+    monkeypatch.setattr("bankweb.redistribution.moving.execution.VERIFY_S", 0.0)
     monkeypatch.setattr("consensus.redistribution.mover.BASELINE_WAIT_S", 0.0)
     connections().silence_clock = UnblockedClock(now=lambda: 0.0)
     service.redistributions.cache_clear()
@@ -172,7 +172,7 @@ async def test_move_takes_accounts_and_ranges_and_is_logged_drawn_and_undone(nod
 
 
 async def test_overlapping_ranges_name_each_account_once(nodes):
-    from bankweb.redistribution.steering import _chosen
+    from bankweb.redistribution.clusters.steering import _chosen
 
     assert _chosen([7, 30, 2], [[5, 20], [1, 9]] * 1_000, 2) == [(1, 20), (30, 30)]
 
@@ -278,8 +278,8 @@ async def test_nothing_moves_into_a_drained_cluster(nodes):
 @pytest.mark.long
 async def test_plans_uploads_and_the_trigger_work_among_the_others_while_a_drained_cluster_is_down(nodes):
     from bankweb.redistribution.models import Trigger
+    from bankweb.redistribution.moving.trigger import AutomaticTrigger
     from bankweb.redistribution.traffic import gatherer
-    from bankweb.redistribution.trigger import AutomaticTrigger
 
     await nodes.run("clusters/1/drain")
     await nodes.kill(1)
@@ -315,7 +315,7 @@ async def test_groups_of_the_last_plan_stay_whole_when_the_traffic_is_forgotten(
 
 
 async def test_paused_redistribution_keeps_a_drain_out_even_before_a_new_site_has_taken_it_up(nodes):
-    from bankweb.redistribution import service
+    from bankweb.redistribution.moving import service
 
     nodes.is_stuck = True
     row = await nodes.post("redistributions/move", {"accounts": [70], "to": 1})
@@ -428,7 +428,7 @@ async def test_only_a_move_between_two_other_clusters_can_do_without_an_active_o
 
 
 async def test_an_aborted_move_that_cannot_end_names_the_cluster_that_it_waits_for(nodes):
-    from bankweb.redistribution.service import redistributions
+    from bankweb.redistribution.moving.service import redistributions
 
     await nodes.run("redistributions/move", {"ranges": [[121, 180]], "to": 1})
     nodes.is_stuck = True
@@ -452,7 +452,7 @@ async def test_an_aborted_move_that_cannot_end_names_the_cluster_that_it_waits_f
 )
 async def test_an_older_plan_has_loads_only_if_its_picture_names_their_clusters(nodes, picture, shares):
     from bankweb.redistribution import records
-    from bankweb.redistribution.service import new_row
+    from bankweb.redistribution.moving.service import new_row
 
     row = new_row({}, "ann")
     plan = {"moves": [[1, 1, 7, 0, 0, 0, 10]], "table": [], "weights": [[40, 20, 20, 15, 5], [36] * 5]}

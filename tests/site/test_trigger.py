@@ -7,8 +7,9 @@ from typing import Any
 
 import pytest
 
-from bankweb.redistribution import records, trigger
+from bankweb.redistribution import records
 from bankweb.redistribution.models import Trigger
+from bankweb.redistribution.moving import trigger
 
 SETTINGS = Trigger(on=True, high_pct=30, low_pct=20, load_high_pct=60, cooldown_s=100)
 

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from consensus.client.history_position import Bookmark, Position
+from consensus.client.exports.history_position import Bookmark, Position
 from consensus.supervisor.position_file import PositionError, PositionFile
 
 CALLS = ("fsync", "link", "rename", "replace", "unlink")

@@ -23,7 +23,7 @@ from cryptography import x509
 
 from consensus import project
 from consensus.cli import secret as secret_command
-from consensus.client.formation import form
+from consensus.client.operations.formation import form
 from consensus.node import health_file
 from consensus.protocol import topology_file
 from consensus.protocol.messages.control import Place

@@ -33,10 +33,10 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from consensus.client import bulk_call  # noqa: F401  (NumPy draws random bytes when it is imported)
 from consensus.client.admin_client import AdminClient
 from consensus.client.bank import BankClient
-from consensus.client.session import Session
+from consensus.client.bulks import bulk_call  # noqa: F401  (NumPy draws random bytes when it is imported)
+from consensus.client.delivery.session import Session
 from consensus.net import sockets
 from consensus.net.wire import Wire
 from consensus.node import __main__ as node_program

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 import msgspec
 
-from consensus.client.call_record import Answer
+from consensus.client.bulks.call_record import Answer
 from consensus.client.results import COMMITTED, STATUS_NAMES, UNKNOWN
 from consensus.verification.checker import history
 from consensus.verification.checker.bank_total import INSUFFICIENT

@@ -4,7 +4,7 @@ import asyncio
 from collections import Counter
 
 from consensus.client.errors import OperatorError
-from consensus.client.history_export import HEADER, Export
+from consensus.client.exports.history_export import HEADER, Export
 from consensus.supervisor.position_file import PositionFile
 from tests.virtual.following import Follower
 from tests.virtual.loop import current_process

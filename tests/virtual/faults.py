@@ -3,7 +3,7 @@
 import asyncio
 
 from consensus.client.exclusive import BankBusyError
-from consensus.client.rollout import rollout
+from consensus.client.operations.rollout import rollout
 from consensus.history.holdings import Span, without
 from tests.virtual.bank import until
 

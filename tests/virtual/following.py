@@ -2,8 +2,8 @@
 
 from collections import Counter
 
-from consensus.client.history_export import Export
-from consensus.client.history_page import Cursor, Page
+from consensus.client.exports.history_export import Export
+from consensus.client.exports.history_page import Cursor, Page
 
 
 class Follower:

@@ -17,11 +17,11 @@ HELD_BACK_MAX = "consensus.core.context:HELD_BACK_MAX"
 THRESHOLDS = {
     "consensus.core.bank.bulk:ARRAYS_MIN": (1, 8),
     WIDE_ACCOUNTS: (2, 8),
-    "consensus.client.bulk_call:WINDOW": (100, 500),
-    "consensus.client.bulk_call:SMALL": (4,),
-    "consensus.client.bulk_call:BULK_MAX": (40, 200),
-    "consensus.client.settling:ROUND_S": (0.05,),
-    "consensus.client.canaries:RENEW_S": (0.5,),
+    "consensus.client.bulks.bulk_call:WINDOW": (100, 500),
+    "consensus.client.bulks.bulk_call:SMALL": (4,),
+    "consensus.client.bulks.bulk_call:BULK_MAX": (40, 200),
+    "consensus.client.delivery.settling:ROUND_S": (0.05,),
+    "consensus.client.bulks.canaries:RENEW_S": (0.5,),
     "consensus.core.replica.transfer:CHUNK_STREAM_BYTES": (1_000,),
     "consensus.storage.checkpoint:PIECE_ROWS": (50,),
     "consensus.supervisor.consistent_cut:ROWS_PER_REQUEST": (100,),
@@ -31,7 +31,7 @@ THRESHOLDS = {
 SMALL_HISTORY = {
     "consensus.node.notes:BLOCK_ROWS": 30,
     "consensus.node.history:CHUNK_BYTES": 2_000,
-    "consensus.client.account_changes:LINES_MAX": 25,
+    "consensus.client.statements.account_changes:LINES_MAX": 25,
 }
 """These hold for the odd seeds."""
 FIRST_TROUBLED_SEED = 2_000
@@ -139,7 +139,9 @@ def _draw_load(seed):
     is_payroll = payers and random.random() < (0.2 if tellers else 0.6)
     setup = _draw_setup(random, is_payroll)
     setup.constants.update(SMALL_HISTORY if seed % 2 else {})
-    setup.constants["consensus.client.history_export:SILENCE_MAX_S"] = 0.5  # so that faults outlast it
+    setup.constants["consensus.client.exports.history_export:SILENCE_MAX_S"] = (
+        0.5  # so that faults outlast it
+    )
     faults = tuple(random.sample(KINDS, pick((0, 0, 1, 3, len(KINDS)))))
     if random.random() < 0.05:
         faults = ("rollout",)

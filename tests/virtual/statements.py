@@ -6,7 +6,7 @@ from msgspec.structs import astuple
 
 from consensus.client.history import Missing, replicas_of
 from consensus.client.results import COMMITTED, UNKNOWN
-from consensus.client.statement import time_of
+from consensus.client.statements.statement import time_of
 from consensus.history.holdings import Span, without
 from tests.virtual.bank import until
 from tests.virtual.periods import check_discarded_period, check_periods, check_times, drop_oldest, now

@@ -6,8 +6,9 @@ import numpy as np
 import pytest
 
 from consensus.backups import backup, restoring
-from consensus.client import BulkResult, IncompleteError, bulk_call
-from consensus.client.bulks import decode_progress, encode_progress
+from consensus.client import BulkResult, IncompleteError
+from consensus.client.bulks import bulk_call
+from consensus.client.bulks.shared import decode_progress, encode_progress
 from tests.process.load import SETTLE_S
 from tests.process.test_bulks import Books
 from tests.virtual.bank import Setup, on_virtual_bank, until

@@ -7,12 +7,12 @@ from itertools import pairwise
 import pytest
 
 from consensus.backups import backup, backup_file, folding
-from consensus.client import formation
 from consensus.client.admin_client import AdminClient
 from consensus.client.bank import BankClient
 from consensus.client.errors import OperatorError
-from consensus.client.formation import FormationError
-from consensus.client.retirement import retire_drained
+from consensus.client.operations import formation
+from consensus.client.operations.formation import FormationError
+from consensus.client.operations.retirement import retire_drained
 from consensus.client.sealing import Sealing, UnconfirmedError
 from consensus.protocol.seals import Seal
 from consensus.protocol.topology_hosts import with_new_cluster

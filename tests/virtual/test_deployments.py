@@ -14,8 +14,8 @@ from msgspec.structs import replace as changed
 from consensus.cli import certificates, grow, init, replace, restore, retire, rollout, status
 from consensus.cli.common import topology_edit
 from consensus.cli.common.command import UsageError
-from consensus.client import replacement
-from consensus.client.formation import FormationError, form
+from consensus.client.operations import replacement
+from consensus.client.operations.formation import FormationError, form
 from consensus.client.sealing import Sealing
 from consensus.net import sockets
 from consensus.net.secret import SECRET_VARIABLE

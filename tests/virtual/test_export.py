@@ -12,11 +12,11 @@ from consensus.cli import history as history_command
 from consensus.cli.bench.replay import prepare_trace, refuse_own_history
 from consensus.cli.common.command import UsageError
 from consensus.client.errors import HistoryError, OperatorError
-from consensus.client.history_export import HEADER, LINES_MAX, Export
+from consensus.client.exports.history_export import HEADER, LINES_MAX, Export
 from consensus.node import history as node_history
 from tests.virtual.bank import SECRET, Setup, on_virtual_bank
 
-SMALL = {"consensus.node.notes:BLOCK_ROWS": 2, "consensus.client.history_export:SILENCE_MAX_S": 4}
+SMALL = {"consensus.node.notes:BLOCK_ROWS": 2, "consensus.client.exports.history_export:SILENCE_MAX_S": 4}
 TWO = Setup(clusters=2, accounts=20, constants=SMALL)
 PAYMENTS = [(1, 2, 1), (11, 12, 2), (1, 12, 3), (13, 3, 4)] * 4
 

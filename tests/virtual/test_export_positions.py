@@ -7,9 +7,9 @@ import pytest
 
 from consensus.backups import backup, restoring
 from consensus.client.errors import OperatorError
+from consensus.client.exports.history_export import Export
+from consensus.client.exports.history_position import Bookmark, Position
 from consensus.client.history import Replicas
-from consensus.client.history_export import Export
-from consensus.client.history_position import Bookmark, Position
 from consensus.redistribution.mover import AccountMove, Mover
 from consensus.storage.history_room import Room
 from tests.virtual.bank import Setup, on_virtual_bank

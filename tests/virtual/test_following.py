@@ -4,10 +4,10 @@ import shutil
 
 import pytest
 
-from consensus.client import history_page
+from consensus.client.exports import history_page
+from consensus.client.exports.history_page import Cursor
+from consensus.client.exports.history_reading import MismatchError
 from consensus.client.history import Replicas
-from consensus.client.history_page import Cursor
-from consensus.client.history_reading import MismatchError
 from consensus.storage.history_room import Room
 from tests.virtual.bank import Setup, on_virtual_bank
 from tests.virtual.following import Follower

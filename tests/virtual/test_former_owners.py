@@ -5,8 +5,8 @@ from collections import Counter
 
 import pytest
 
+from consensus.client.delivery.rerouting import ASK_AGAIN_S
 from consensus.client.informant import Informant
-from consensus.client.rerouting import ASK_AGAIN_S
 from consensus.node.missed_moves import ROUND_S, START_ROUNDS
 from consensus.protocol.messages.client import Level
 from consensus.protocol.seals import Seal

@@ -12,10 +12,10 @@ import msgspec
 import pytest
 
 from consensus.backups import backup_file, folding, restoring
-from consensus.client import formation
 from consensus.client.bank import BankClient
-from consensus.client.bulks import decode_progress
+from consensus.client.bulks.shared import decode_progress
 from consensus.client.history import copies_filled
+from consensus.client.operations import formation
 from consensus.core.bank.sessions import FORGETFUL
 from consensus.core.migration.destination import Destination
 from consensus.core.step_io import Retire

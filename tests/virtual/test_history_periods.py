@@ -11,7 +11,7 @@ import pytest
 
 from consensus.backups import backup, restoring
 from consensus.client import HistoryError, ReadError
-from consensus.client.statement import Cursor
+from consensus.client.statements.statement import Cursor
 from consensus.history.blocks import checked, seal
 from consensus.history.times import Times
 from consensus.node.history import History

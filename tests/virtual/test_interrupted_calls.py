@@ -11,7 +11,7 @@ from tests.virtual.bank import Setup, on_virtual_bank
 SENDERS = [1, 101, 201] * 4
 RECEIVERS = [2, 102, 202, 103, 203, 3, 204, 4, 104, 5, 105, 205]
 COLUMNS = SENDERS, RECEIVERS, [1] * 12
-SMALL_BULKS = {"consensus.client.bulk_call:BULK_MAX": 2}
+SMALL_BULKS = {"consensus.client.bulks.bulk_call:BULK_MAX": 2}
 
 
 async def cancelled_after(delay_s, client, **options):

@@ -7,7 +7,7 @@ import pytest
 
 from tests.virtual.bank import Setup, on_virtual_bank
 
-BULKS_OF_100 = {"consensus.client.bulk_call:BULK_MAX": 100, "consensus.client.bulk_call:SMALL": 4}
+BULKS_OF_100 = {"consensus.client.bulks.bulk_call:BULK_MAX": 100, "consensus.client.bulks.bulk_call:SMALL": 4}
 SETUP = Setup(nodes=1, accounts=60, balance=1_000, constants=BULKS_OF_100)
 
 

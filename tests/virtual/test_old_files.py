@@ -7,8 +7,8 @@ import pytest
 from msgspec.structs import replace
 
 from consensus.backups import restoring
-from consensus.client import formation
 from consensus.client.admin_client import AdminClient
+from consensus.client.operations import formation
 from tests.virtual.bank import on_virtual_bank
 from tests.virtual.test_cluster_list import start_with
 from tests.virtual.test_heirs import add_cluster, retire

@@ -9,7 +9,7 @@ import pytest
 
 from consensus.backups import backup, backup_file, backup_history, restoring
 from consensus.backups.backup_file import BackupError
-from consensus.client import bulk_call
+from consensus.client.bulks import bulk_call
 from consensus.client.errors import UnknownAccountError
 from consensus.redistribution import retiring
 from consensus.supervisor.audit import audit

@@ -8,13 +8,13 @@ import msgspec
 import pytest
 
 from consensus.backups import backup, restoring
-from consensus.client.bulks import decode_progress, encode_progress
-from consensus.client.formation import form
+from consensus.client.bulks.shared import decode_progress, encode_progress
+from consensus.client.operations.formation import form
 from consensus.protocol import topology_file
 from consensus.protocol.topology_hosts import with_new_cluster
 from tests.virtual.bank import Setup, on_virtual_bank, until
 
-SETUP = Setup(clusters=2, nodes=1, accounts=20, constants={"consensus.client.bulk_call:BULK_MAX": 2})
+SETUP = Setup(clusters=2, nodes=1, accounts=20, constants={"consensus.client.bulks.bulk_call:BULK_MAX": 2})
 COLUMNS = [1, 2, 11, 12], [3, 4, 13, 14], [1] * 4
 RECEIVERS = COLUMNS[1]
 

@@ -5,9 +5,9 @@ from unittest.mock import patch
 
 from msgspec.structs import replace
 
+from consensus.client.delivery.rerouting import ASK_AGAIN_S
 from consensus.client.informant import Informant
 from consensus.client.operator import Operator
-from consensus.client.rerouting import ASK_AGAIN_S
 from consensus.net import reconnect
 from consensus.net.reconnect import REFUSED_WAIT_S
 from tests.virtual.bank import SECRET, Setup, on_virtual_bank, until

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from consensus.backups import backup_file
-from consensus.client.bulks import decode_progress
+from consensus.client.bulks.shared import decode_progress
 from consensus.protocol.messages.entries import EvictSessions, OpenSession
 from consensus.redistribution import retiring
 from consensus.redistribution.plans import Placement

@@ -10,8 +10,8 @@ import pytest
 from msgspec.structs import replace as replace_fields
 
 from consensus.backups import backup, backup_file, restoring
-from consensus.client import formation
 from consensus.client.admin_client import AdminClient
+from consensus.client.operations import formation
 from tests.sweeps import sweep
 from tests.virtual.bank import Setup, on_virtual_bank, until
 from tests.virtual.loop import current_process

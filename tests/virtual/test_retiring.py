@@ -5,12 +5,12 @@ import asyncio
 import pytest
 
 from consensus.cli import retire as command
-from consensus.client import formation, retirement
 from consensus.client.admin_client import CLAIM_TIMEOUT_S
+from consensus.client.bulks.inquiries import Inquiries
+from consensus.client.bulks.resuming import check_fences
 from consensus.client.errors import OperatorError
-from consensus.client.inquiries import Inquiries
+from consensus.client.operations import formation, retirement
 from consensus.client.results import SESSION_EXPIRED
-from consensus.client.resuming import check_fences
 from consensus.core.bank.migration_state import Forward
 from consensus.core.step_io import Retire
 from consensus.protocol import topology_file

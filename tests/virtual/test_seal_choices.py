@@ -12,8 +12,8 @@ import pytest
 
 from consensus.backups import restoring
 from consensus.cli.replace import with_node_replaced
-from consensus.client import formation
 from consensus.client.admin_client import AdminClient
+from consensus.client.operations import formation
 from consensus.client.sealing import UnconfirmedError
 from consensus.node.runtime import Node
 from consensus.protocol.topology_hosts import with_new_cluster

@@ -9,9 +9,9 @@ import msgspec
 import pytest
 
 from consensus.backups import backup, backup_file, restoring
-from consensus.client import formation
 from consensus.client.admin_client import AdminClient
 from consensus.client.errors import ClientError, OperatorError
+from consensus.client.operations import formation
 from consensus.client.sealing import NoQuorumError, Sealing, UnconfirmedError
 from consensus.node.health_file import readiness
 from consensus.protocol.types import BALLOT_NONE

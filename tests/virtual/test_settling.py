@@ -6,8 +6,8 @@ from dataclasses import replace
 import pytest
 
 from consensus.backups import backup, restoring
-from consensus.client.cluster_channel import ClusterChannel
-from consensus.client.settling import FEW
+from consensus.client.delivery.cluster_channel import ClusterChannel
+from consensus.client.delivery.settling import FEW
 from consensus.core.replica.admission import Admission
 from consensus.core.step_io import Move
 from tests.virtual.bank import Setup, on_virtual_bank, until
@@ -16,8 +16,11 @@ from tests.virtual.test_moved_sessions import move, state_of, step
 SPAN = 20
 QUIET_S = 2
 TWO = Setup(clusters=2, nodes=1, accounts=40, balance=10_000)
-SHORT = replace(TWO, constants={"consensus.client.session:SPAN_MAX": SPAN})
-FASTER_THAN_A_MOVE = {"consensus.client.settling:ROUND_S": 0.01, "consensus.client.dispatcher:TICK_S": 0.01}
+SHORT = replace(TWO, constants={"consensus.client.delivery.session:SPAN_MAX": SPAN})
+FASTER_THAN_A_MOVE = {
+    "consensus.client.delivery.settling:ROUND_S": 0.01,
+    "consensus.client.dispatcher:TICK_S": 0.01,
+}
 
 
 def held(bank, session=None):

@@ -8,8 +8,8 @@ from unittest.mock import patch
 
 import pytest
 
-from consensus.client import call_record, restored
-from consensus.client.bulks import Flight
+from consensus.client.bulks import call_record, restored
+from consensus.client.bulks.shared import Flight
 from consensus.protocol.types import TxId
 from tests.virtual.bank import Setup, on_virtual_bank
 

@@ -8,7 +8,7 @@ import time
 from collections import Counter
 from contextlib import contextmanager
 
-from consensus.client.reads import REFUSED_WAIT_S
+from consensus.client.delivery.reads import REFUSED_WAIT_S
 from consensus.core.migration.source import Source
 from consensus.redistribution import mover
 from consensus.supervisor import consistent_cut

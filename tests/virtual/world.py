@@ -11,9 +11,9 @@ from typing import NamedTuple
 import msgspec
 import pytest
 
-from consensus.client import bulk_call
-from consensus.client.bulks import decode_progress
-from consensus.client.formation import form
+from consensus.client.bulks import bulk_call
+from consensus.client.bulks.shared import decode_progress
+from consensus.client.operations.formation import form
 from consensus.client.results import (
     COMMITTED,
     FORGOTTEN,

@@ -16,7 +16,7 @@ from bankweb.ledger import schemas, undone
 from bankweb.ledger.gateway import gateway, incarnation
 from bankweb.ledger.models import Bulk
 from bankweb.rest import retry
-from consensus.client.bulks import Flight, codes_of, decode_progress, encode_progress
+from consensus.client.bulks.shared import Flight, codes_of, decode_progress, encode_progress
 from consensus.client.results import FORGOTTEN, RESUMED, SESSION_EXPIRED, STATUS_NAMES, UNKNOWN
 from consensus.protocol.messages import bulk
 from consensus.protocol.messages.client import Status
@@ -130,7 +130,7 @@ def progress_of(row: Bulk) -> bytes | None:
     progress = decode_progress(data)
     if progress.incarnation or not row.incarnation:
         return data
-    from consensus.client.restored import decision_of  # loads NumPy
+    from consensus.client.bulks.restored import decision_of  # loads NumPy
 
     former = []
     if row.decisions is not None:

@@ -49,7 +49,7 @@ from bankweb.ledger.storage import spent_keys, stored_sessions
 from bankweb.orchestration.bank import topology
 from bankweb.rest.problems import Problem
 from bankweb.runs.jobs import Jobs
-from consensus.client.bulks import Save, bank_of, decode_progress
+from consensus.client.bulks.shared import Save, bank_of, decode_progress
 from consensus.client.results import FENCED, IN_DOUBT, KEYS_LOST, OUT_OF_REACH, SESSION_EXPIRED, BulkResult
 from consensus.protocol.types import ACCOUNTS_MAX, TxId, parse_tx_id
 

@@ -9,7 +9,7 @@ from bankweb.ledger import undone
 from bankweb.ledger.files.bulk_statuses import progress_of
 from bankweb.ledger.models import Bulk, BulkChanges
 from bankweb.store import read
-from consensus.client.bulks import decode_progress
+from consensus.client.bulks.shared import decode_progress
 from consensus.client.results import Run
 from consensus.core.bank.origin import Origin
 from consensus.protocol.types import AccountId, ClusterId
@@ -79,7 +79,7 @@ async def _inherited(past: list[_Change]) -> Known:
 
 
 def _whole_bulks(ids: set[str], origins: dict[ClusterId, Origin]) -> set[str]:
-    from consensus.client.restored import is_whole  # loads NumPy
+    from consensus.client.bulks.restored import is_whole  # loads NumPy
 
     def is_held(row: Bulk) -> bool:
         of_its_bank = {cluster: origin.of_bank(row.bank or "") for cluster, origin in origins.items()}

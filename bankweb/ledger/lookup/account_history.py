@@ -12,7 +12,7 @@ from bankweb.ledger.models import Kept
 from bankweb.ledger.storage.unstored import unstored
 from bankweb.observatory.live import live_feed
 from bankweb.store import read
-from consensus.client.statement import Gap, Line, Statement
+from consensus.client.statements.statement import Gap, Line, Statement
 from consensus.protocol.types import AMBIENT_PREFIX, KEPT_PREFIX
 
 

@@ -18,10 +18,10 @@ from bankweb.rest.problems import Problem, invalid
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView
 from consensus.client.errors import ClientError, OperatorError
+from consensus.client.exports.history_page import Cursor, Page
+from consensus.client.exports.history_reading import MismatchError
 from consensus.client.history import Respondent
-from consensus.client.history_page import Cursor, Page
-from consensus.client.history_reading import MismatchError
-from consensus.client.statement import time_of
+from consensus.client.statements.statement import time_of
 from consensus.protocol.types import NodeId
 
 READERS_MAX = 50

@@ -23,8 +23,8 @@ from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView
 from bankweb.store import read
 from consensus.client.site_client import STATEMENT_LINES_MAX
-from consensus.client.statement import Gap, Line, Statement
-from consensus.client.statement_words import describe_gap, remarks, time_text
+from consensus.client.statements.statement import Gap, Line, Statement
+from consensus.client.statements.statement_words import describe_gap, remarks, time_text
 from consensus.files.downloads import csv_text
 from consensus.protocol.types import KEPT_PREFIX, KEYED_MARK, NOTED_MARK
 

@@ -5,7 +5,7 @@ import zlib
 import msgspec
 from django.db import migrations, models
 
-from consensus.client.bulks import decode_progress
+from consensus.client.bulks.shared import decode_progress
 
 
 def name_parts_of_stored_bulks(apps, schema_editor):

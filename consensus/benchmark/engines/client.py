@@ -10,8 +10,8 @@ import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from typing import Any, ClassVar
 
+from consensus.client.delivery.routing import Directory
 from consensus.client.results import ABORTED, COMMITTED, REFUSED, UNKNOWN, ReadValues, TxResult
-from consensus.client.routing import Directory
 from consensus.protocol.messages.client import Level
 from consensus.protocol.messages.entries import Condition
 from consensus.protocol.topology import Topology

@@ -9,7 +9,7 @@ import msgspec
 from consensus.client.loaded_files import Columns, Overlap
 from consensus.client.results import BulkResult, TxResult
 from consensus.client.site_clusters import ClusterState, Redistribution
-from consensus.client.statement import Statement
+from consensus.client.statements.statement import Statement
 from consensus.course.testset.parser import TestSet
 from consensus.course.testset.report import SetReport
 from consensus.protocol.messages.client import Level

@@ -15,9 +15,9 @@ from rich.table import Column, Table
 from consensus.cli.common.testset_tables import OUTCOME_STYLES, show_performance, show_set, show_views
 from consensus.cli.shell import loading, payments, steering
 from consensus.cli.shell.backend import Backend, BackendError, Transfer
-from consensus.client.reads import BOUND_MS_DEFAULT
+from consensus.client.delivery.reads import BOUND_MS_DEFAULT
 from consensus.client.site_clusters import ClusterState, Redistribution
-from consensus.client.statement_words import describe_gap, remarks
+from consensus.client.statements.statement_words import describe_gap, remarks
 from consensus.course.testset.commands import LEVELS
 from consensus.course.testset.parser import TestSet
 from consensus.course.testset.prints import balances_text

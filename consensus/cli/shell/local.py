@@ -19,11 +19,11 @@ from consensus.cli.shell.memory_record import MemoryRecord, Sent
 from consensus.client.admin_client import AdminClient, leaders_in
 from consensus.client.bank import BankClient
 from consensus.client.errors import ClientError, OperatorError
+from consensus.client.operations.survey import survey
 from consensus.client.results import VERSION_UNKNOWN
 from consensus.client.seen_versions import SeenVersions
 from consensus.client.site_clusters import ClusterState, Member, Progress, Redistribution
-from consensus.client.statement import Statement
-from consensus.client.survey import survey
+from consensus.client.statements.statement import Statement
 from consensus.course.testset import prints
 from consensus.course.testset.errors import FaultError
 from consensus.course.testset.parser import TestSet

@@ -35,7 +35,7 @@ from consensus.client.results import VERSION_UNKNOWN, TxResult
 from consensus.client.seen_versions import SeenVersions
 from consensus.client.site_client import SiteClient, open_site
 from consensus.client.site_clusters import Clusters, ClusterState, Redistribution
-from consensus.client.statement import Statement
+from consensus.client.statements.statement import Statement
 from consensus.course.testset.parser import TestSet
 from consensus.course.testset.report import SetReport
 from consensus.protocol.messages.client import Level

@@ -14,8 +14,8 @@ from msgspec.structs import replace
 from consensus.client.admin_client import RESET_TIMEOUT_S, AdminClient, leaders_in
 from consensus.client.attempts import submit_until
 from consensus.client.bank import BankClient
+from consensus.client.delivery.reads import BOUND_MS_DEFAULT
 from consensus.client.errors import ClientError, OperatorError, SecretError
-from consensus.client.reads import BOUND_MS_DEFAULT
 from consensus.client.results import REFUSED, UNKNOWN, ReadValues, TxResult
 from consensus.client.seen_versions import SeenVersions
 from consensus.course.testset import prints

@@ -37,7 +37,7 @@ export async function clipBeats(tx) {
   return beatsOf(state, events, { tx });
 }
 
-/** A redistribution keeps some of its batches (bankweb/redistribution/batch_clips.py). */
+/** A redistribution keeps some of its batches (bankweb/redistribution/moving/batch_clips.py). */
 async function batchBeats({ clip, number }) {
   const response = await ask(clip);
   if (response.status !== 200) return NOTHING;

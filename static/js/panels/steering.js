@@ -1,6 +1,6 @@
 /**
  * The controls on the live map with which a visitor moves accounts, and adds, drains, rejoins or fills a cluster. The
- * site renders their forms (bankweb/redistribution/steering_pages.py), so they say what is true of the bank now.
+ * site renders their forms (bankweb/redistribution/clusters/steering_pages.py), so they say what is true of the bank now.
  */
 
 import { attribute, find, findAll, make, show, text } from "../base/dom.js";

@@ -14,8 +14,8 @@ from typing import Any
 import pytest
 
 from consensus.client.admin_client import AdminClient
+from consensus.client.delivery.routing import Directory
 from consensus.client.results import ReadValues, TxResult
-from consensus.client.routing import Directory
 from consensus.course.testset import runner
 from consensus.course.testset.parser import TestSet, parse
 from consensus.course.testset.report import CommandResult, performance

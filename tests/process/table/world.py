@@ -16,8 +16,9 @@ from msgspec.structs import replace
 
 from consensus.backups import backup, restoring
 from consensus.cli.replace import with_node_replaced
-from consensus.client import connect, formation
+from consensus.client import connect
 from consensus.client.admin_client import AdminClient
+from consensus.client.operations import formation
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Node, Topology
 from consensus.protocol.topology_hosts import with_new_cluster

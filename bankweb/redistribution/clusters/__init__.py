@@ -1,0 +1,1 @@
+"""Adds, fills, drains, resizes and retires clusters, and moves by hand. Start at :mod:`.steering`."""

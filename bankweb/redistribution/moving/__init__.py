@@ -1,0 +1,1 @@
+"""Carries out plans, and reports on them. Start at :mod:`.service`, which runs one at a time."""

@@ -1,0 +1,1 @@
+"""Partitions hypergraphs that users bring, apart from the bank. Start at :mod:`.partitions`."""

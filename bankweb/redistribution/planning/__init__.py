@@ -1,0 +1,1 @@
+"""Waits for enough traffic, and makes a plan from it. Start at :mod:`.making`."""
