@@ -1,4 +1,4 @@
-"""Runs the commands of docs/howto/hosts.md and docs/operations.md, on a bank that is under load.
+"""Runs the commands of the guides for several hosts, on a bank that is under load.
 
 The hosts are network namespaces. With ``pytest -s``, the tests print the longest time without a commit
 during each step.
@@ -25,6 +25,7 @@ from tests.waiting import until_blocking
 pytestmark = [pytest.mark.deep, pytest.mark.timeout(900)]
 
 HOSTS_GUIDE, OPERATIONS_GUIDE = ROOT / "docs" / "howto" / "hosts.md", ROOT / "docs" / "operations.md"
+BACKUP_GUIDE, RETIRING_GUIDE = HOSTS_GUIDE.with_name("restore.md"), HOSTS_GUIDE.with_name("retire.md")
 UPGRADE_GUIDE = ROOT / "docs" / "upgrading.md"
 FIRST, SECOND, THIRD, SPARE, ADDED, DESK = ADDRESSES = [f"10.20.0.{number}" for number in (1, 2, 3, 4, 5, 9)]
 """The five hosts that the guides use, and the operator's computer (``DESK``)."""
@@ -172,7 +173,7 @@ class Operator:
         self.begin_step("a drain")
         assert "id" in (drain := self.rest("clusters/4/drain/", {})), drain
         until_blocking(lambda: self.rest("clusters/")["results"][3]["state"] == "drained", "the drain", 300)
-        self.follow(OPERATIONS_GUIDE, "Free a host")
+        self.follow(RETIRING_GUIDE, "On several hosts")
         self.hosts.cut(ADDED)
         self.wait_for_voters(9)
         assert [cluster["id"] for cluster in self.rest("clusters/")["results"]] == [1, 2, 3]
@@ -202,7 +203,7 @@ class Operator:
     def back_up_and_pay(self) -> list[Any]:
         """Make a backup, then commit one more transfer. Returns the balances at the time of the backup."""
         backup_balances = self.balances()
-        self.follow(OPERATIONS_GUIDE, "Back up")
+        self.follow(BACKUP_GUIDE, "Back up several hosts")
         assert (
             self.rest("transactions/", {"sender": 5, "receiver": 7005, "amount": 1})["outcome"] == "committed"
         )
@@ -232,7 +233,7 @@ def test_guides_set_up_and_operate_a_bank_on_three_hosts(operator: Operator) -> 
         hosts.run(SECOND, FULL_DISK_SCRIPT)
         operator.wait_for_voters(9)
         operator.replace_a_host()
-        operator.follow(OPERATIONS_GUIDE, "Back up")
+        operator.follow(BACKUP_GUIDE, "Back up several hosts")
         operator.follow(UPGRADE_GUIDE, "Without a stop")
         operator.add_a_cluster()
         operator.free_a_host()
@@ -255,7 +256,7 @@ def test_guides_set_up_and_operate_a_bank_on_three_hosts(operator: Operator) -> 
         "the site reports the lost disks",
         WAIT_S,
     )
-    operator.follow(OPERATIONS_GUIDE, "Restore")
+    operator.follow(BACKUP_GUIDE, "Restore on several hosts")
     operator.wait_for_voters(9)
     assert operator.balances() == backup_balances
 
@@ -324,5 +325,5 @@ def test_a_bank_of_0_11_without_tls_is_upgraded_and_operated(operator: Operator,
     assert result["accounts"]["4"] > 1_500, "the new cluster 4 must have received accounts"
 
     backup_balances = operator.back_up_and_pay()
-    operator.follow(OPERATIONS_GUIDE, "Restore")
+    operator.follow(BACKUP_GUIDE, "Restore on several hosts")
     assert operator.balances() == backup_balances
