@@ -125,7 +125,7 @@ def execute(arguments: list[str], run: Callable[[list[str]], None] | None = None
 def _run_any_command(arguments: list[str]) -> None:
     from django.core.management import execute_from_command_line
 
-    from bankweb.light_command import load_site_without_data
+    from bankweb.cli.light_command import load_site_without_data
 
     name = arguments[1] if len(arguments) > 1 else "help"
     subject = arguments[2] if name == "help" and len(arguments) > 2 else name
@@ -162,9 +162,9 @@ def _run_own_command(arguments: list[str]) -> None:
 def commands() -> dict[str, str]:
     from django.core.management import find_commands
 
-    from bankweb.orchestration import management
+    from bankweb.cli import management
 
-    return dict.fromkeys(find_commands(str(management.FOLDER.parent)), "bankweb.orchestration")
+    return dict.fromkeys(find_commands(str(management.FOLDER.parent)), "bankweb.cli")
 
 
 def run_bank_command(arguments: list[str]) -> None:
@@ -175,7 +175,7 @@ def run_bank_command(arguments: list[str]) -> None:
 
 
 def overview() -> str:
-    from bankweb.orchestration.management import summary_of
+    from bankweb.cli.management import summary_of
 
     summaries = {name: summary_of(name) for name in commands() if name not in HIDDEN_COMMANDS}
     summaries = {RUN: "Start a bank and its site, and open the browser (the default)", **summaries}

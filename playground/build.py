@@ -17,7 +17,7 @@ from typing import Any, Final
 
 import msgspec
 
-from bankweb.light_command import load_site_without_data
+from bankweb.cli.light_command import load_site_without_data
 from consensus.course.mark.table import BYTES_MAX
 from consensus.files.small_graph import graph_of
 from consensus.project import shell_path

@@ -140,7 +140,7 @@ INSTALLED_APPS = [
     "drf_spectacular",
     "django_htmx",
     "bankweb.identity",
-    "bankweb.orchestration",
+    "bankweb.cli",
     "bankweb.ledger",
     "bankweb.benchmarks",
     "bankweb.testsets",

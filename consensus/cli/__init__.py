@@ -2,7 +2,7 @@
 
 Such a module has ``add_arguments(parser)`` and ``main(options)``, which returns the exit status. Its
 docstring is the command's help. ``run``, ``site`` and ``node`` become the processes of a bank, and are in
-``bankweb/orchestration/management/commands/``.
+``bankweb/cli/management/commands/``.
 """
 
 from typing import Final

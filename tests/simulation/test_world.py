@@ -99,7 +99,7 @@ def test_command_prints_the_expected_json_fields(tmp_path: Path, capsys: pytest.
 
 def test_a_violation_is_printed_before_its_schedule_is_shrunk(monkeypatch, capsys) -> None:
     printed = []
-    monkeypatch.setattr("bankweb.orchestration.management._link_to_run", lambda run: "")
+    monkeypatch.setattr("bankweb.cli.management._link_to_run", lambda run: "")
     monkeypatch.setattr(
         "consensus.simulation.run.shrink", lambda *arguments: printed.append(capsys.readouterr().err) or []
     )

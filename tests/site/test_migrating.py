@@ -7,7 +7,7 @@ from django.db import connection
 from django.db.migrations.executor import MigrationExecutor
 from django.db.migrations.recorder import MigrationRecorder
 
-from bankweb.orchestration.management.commands.runsite import is_migrated, migrate
+from bankweb.cli.management.commands.runsite import is_migrated, migrate
 
 
 def test_a_migration_that_is_cut_off_before_it_is_recorded_runs_again(transactional_db: None) -> None:

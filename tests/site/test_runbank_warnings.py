@@ -14,7 +14,7 @@ from consensus.supervisor.folder import DataFolder
 def test_too_many_nodes_cause_warnings_but_the_bank_is_prepared(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from bankweb.orchestration.management.commands.runbank import Command
+    from bankweb.cli.management.commands.runbank import Command
 
     monkeypatch.setattr(capacity, "this_machine", lambda: Machine(2, 8 << 30))  # 2 cores, 8 GiB
     stdout = io.StringIO()
@@ -33,7 +33,7 @@ def test_too_many_nodes_cause_warnings_but_the_bank_is_prepared(
 
 
 def test_unwritable_url_file_causes_only_a_warning(tmp_path: Path) -> None:
-    from bankweb.orchestration.management.commands.runbank import Command
+    from bankweb.cli.management.commands.runbank import Command
 
     folder = DataFolder(tmp_path)
     folder.url_path.mkdir()  # a directory in its place makes the file unwritable

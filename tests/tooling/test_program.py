@@ -9,8 +9,8 @@ from unittest import mock
 import pytest
 
 from bankweb import program
-from bankweb.light_command import default_data_folder
-from bankweb.orchestration.management.commands import runbank
+from bankweb.cli.light_command import default_data_folder
+from bankweb.cli.management.commands import runbank
 from consensus import project
 
 

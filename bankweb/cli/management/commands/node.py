@@ -10,7 +10,7 @@ from typing import Any
 
 from django.core.management.base import CommandParser
 
-from bankweb.light_command import LightCommand
+from bankweb.cli.light_command import LightCommand
 from consensus import project
 from consensus.node import __main__ as node_main
 

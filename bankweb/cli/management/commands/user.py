@@ -9,8 +9,8 @@ from typing import Any, Final
 import django
 from django.core.management.base import CommandError, CommandParser
 
+from bankweb.cli.light_command import LightCommand, default_data_folder
 from bankweb.identity.roles import Role
-from bankweb.light_command import LightCommand, default_data_folder
 
 ACTOR: Final = "the command line"
 EXIT_USAGE: Final = 2

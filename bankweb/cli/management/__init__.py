@@ -19,7 +19,7 @@ from typing import Any, Final
 import django
 from django.core.exceptions import ImproperlyConfigured
 
-from bankweb.light_command import LightCommand, default_data_folder, load_site_without_data
+from bankweb.cli.light_command import LightCommand, default_data_folder, load_site_without_data
 from consensus import cli
 
 type Options = dict[str, Any]

@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 
 from django.core.management.base import CommandParser
 
-from bankweb.light_command import LightCommand
+from bankweb.cli.light_command import LightCommand
 from bankweb.site_address import Address, first_local, listen_address
 from consensus import project
 from consensus.net.secret import SECRET_VARIABLE, SecretMissingError, shared_secret

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from django.core.management.base import CommandError, CommandParser
 
-from bankweb.orchestration.management.commands import runbank
+from bankweb.cli.management.commands import runbank
 
 _ADDRESS: Final = re.compile(r"(?:(?P<host>\[[0-9a-fA-F:]+\]|[A-Za-z0-9.-]+):)?(?P<port>[0-9]{1,5})")
 _REASON_BY_REFUSED_OPTION: Final = {

@@ -12,7 +12,7 @@ from typing import Any, Final
 from django.conf import settings
 from django.core.management.base import CommandError, CommandParser
 
-from bankweb.light_command import LightCommand, default_data_folder
+from bankweb.cli.light_command import LightCommand, default_data_folder
 from consensus import signals
 from consensus.client.rest import RestApi
 from consensus.net import descriptors

@@ -19,8 +19,8 @@ from django.core.management.base import CommandError, CommandParser, SystemCheck
 from django.db import DatabaseError, connection, connections, transaction
 
 from bankweb import lazy_imports
+from bankweb.cli.light_command import LightCommand
 from bankweb.database_errors import describe_database_error
-from bankweb.light_command import LightCommand
 from bankweb.site_address import Address
 from consensus.net import descriptors
 from consensus.net.reconnect import HANDSHAKE_TIMEOUT_S
