@@ -4,7 +4,6 @@ A file is either uploaded or built in. The built-in ("shipped") files are in ``t
 """
 
 import asyncio
-import sys
 from functools import cache
 from pathlib import Path
 from typing import Final
@@ -14,15 +13,15 @@ from django.conf import settings
 
 from bankweb.orchestration.bank import topology
 from bankweb.rest.problems import Extra, Problem, invalid
+from consensus import child
 from consensus.course.testset.banks import BankSize, bank_for
 from consensus.course.testset.errors import FaultError
+from consensus.course.testset.frames import append_frame, decode
 from consensus.course.testset.parser import TestSet, parse
-from consensus.course.testset.parser_process import LENGTH_BYTES, append_frame, decode
 from consensus.files.kinds import PACKED
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
 from consensus.protocol.topology_keys import TopologyError
-from consensus.supervisor.process_lifetime import make_die_with_parent_hook
 
 NODES_MAX: Final = 25
 """Maximum number of node processes in one private bank."""
@@ -164,38 +163,15 @@ async def parse_in_background(data: bytes) -> list[TestSet]:
     """
     if len(data) <= SMALL_BYTES and not data.startswith(PACKED):  # a small file may unpack to a large one
         return await asyncio.to_thread(parse, data)
-    process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", "consensus.course.testset.parser_process"),
-        stdin=asyncio.subprocess.PIPE,
-        stdout=asyncio.subprocess.PIPE,
-        cwd=settings.BASE_DIR,
-        preexec_fn=make_die_with_parent_hook(),
-    )
+    sets: list[TestSet] = []
     try:
-        async with asyncio.timeout(TIMEOUT_S):
-            return await _read_result(process, data)
+        await child.run(
+            "consensus.course.testset.frames:tell_frames",
+            data,
+            on_told=lambda frame: append_frame(sets, decode(frame)),
+            timeout_s=TIMEOUT_S,
+        )
     except TimeoutError:
         cause = f"takes more than {TIMEOUT_S:.0f} s to read; split the file, or remove its empty rows"
         raise FaultError(1, 1, cause) from None  # reported at line 1, column 1
-    finally:
-        if process.returncode is None:
-            process.kill()
-            await process.wait()
-
-
-async def _read_result(process: asyncio.subprocess.Process, data: bytes) -> list[TestSet]:
-    """Send the file to the parser process, and read its length-prefixed frames until a length of 0.
-
-    A frame holds either the next part of the sets, or an error as (line, column, cause).
-    """
-    assert process.stdin is not None
-    assert process.stdout is not None
-    process.stdin.write(data)
-    process.stdin.close()
-    sets: list[TestSet] = []
-    while length := int.from_bytes(await process.stdout.readexactly(LENGTH_BYTES)):
-        frame = decode(await process.stdout.readexactly(length))
-        if frame.fault is not None:
-            raise FaultError(*frame.fault)
-        append_frame(sets, frame)
     return sets

@@ -18,8 +18,8 @@ from django.conf import settings
 from bankweb.testsets.files import Sizes
 from bankweb.testsets.predictions import Guess
 from consensus.atomic import replacing
+from consensus.course.testset.frames import Frame, append_frame, split_into_frames
 from consensus.course.testset.parser import TestSet
-from consensus.course.testset.parser_process import Frame, append_frame, split_into_frames
 from consensus.course.testset.report import CommandResult, SetReport
 
 _log = logging.getLogger(__name__)

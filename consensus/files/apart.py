@@ -10,9 +10,9 @@ import sys
 import threading
 import zipfile
 from collections.abc import Callable
-from pathlib import Path
 from typing import IO, Final
 
+from consensus import child
 from consensus.files import NoTextError
 
 SMALL_BYTES: Final = 1 << 20
@@ -34,32 +34,14 @@ def is_due(workbook: IO[bytes]) -> bool:
 
 def call[Result](work: Callable[[], Result]) -> Result:
     """Return what ``work`` returns in another process, or raise the ``ValueError`` that it raises there."""
-    import subprocess
-
-    ended = subprocess.run(
-        [sys.executable, "-m", __name__],
-        input=pickle.dumps(work),
-        stdout=subprocess.PIPE,
-        cwd=Path(__file__).parents[2],
-        check=False,
-    )
-    if ended.returncode:
-        raise NoTextError(f"could not be read: its reader ended with status {ended.returncode}")
-    outcome: Result | ValueError = pickle.loads(ended.stdout)
-    if isinstance(outcome, ValueError):
-        raise outcome
-    return outcome
+    try:
+        result: Result = child.call(f"{__name__}:read", pickle.dumps(work))
+    except child.ChildError as error:
+        raise NoTextError(f"could not be read: {error}") from error
+    return result
 
 
-def _main() -> None:
+def read(pickled_work: bytes) -> object:
     gc.disable()  # the process ends soon
     sys.modules["numpy"] = None  # type: ignore[assignment]  # openpyxl would import it, only for writing
-    try:
-        outcome = pickle.load(sys.stdin.buffer)()
-    except ValueError as refusal:
-        outcome = refusal
-    pickle.dump(outcome, sys.stdout.buffer)
-
-
-if __name__ == "__main__":
-    _main()
+    return pickle.loads(pickled_work)()

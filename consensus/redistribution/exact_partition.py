@@ -4,10 +4,6 @@ The regular planner (:mod:`consensus.redistribution.partitioner.planner`) predic
 sample, and refuses a sample that is too small. Here the list is the whole traffic, so even a very short
 list is accepted. The search minimises the number of cross-cluster transactions, and breaks ties by moving
 fewer accounts.
-
-Run it as ``python -m consensus.redistribution.exact_partition``. It reads one
-:class:`~consensus.redistribution.partitioner.request.Request` (msgpack) from stdin and writes one line of
-JSON to stdout.
 """
 
 from typing import Any, Final
@@ -19,7 +15,7 @@ from consensus.redistribution.partitioner.gains import make_terms, to_graph_arra
 from consensus.redistribution.partitioner.hypergraph import ACCOUNTS, build, limits
 from consensus.redistribution.partitioner.order import greedy
 from consensus.redistribution.partitioner.portfolio import QUICK, partition
-from consensus.redistribution.partitioner.request import Request, sample_of, serve
+from consensus.redistribution.partitioner.request import Request, sample_of
 from consensus.redistribution.partitioner.traffic import Sample
 
 EPSILON: Final = 0.1
@@ -77,7 +73,3 @@ def _find_moves(sample: Sample, current_blocks: Ids, k: int, seed: int) -> list[
         [int(active_accounts[vertex]), source, block]
         for vertex, source, block in ordered_moves[:, :3].tolist()
     ]
-
-
-if __name__ == "__main__":
-    serve(answer)

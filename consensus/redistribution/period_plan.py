@@ -1,7 +1,6 @@
 """Plans for a live bank whose traffic is thin or changes, with the planner of :mod:`.next_epoch`.
 
-The window is cut into *periods* of equally many transactions, which take the place of epochs. As a program,
-this module reads and writes what :mod:`.partitioner.planning` does.
+The window is cut into *periods* of equally many transactions, which take the place of epochs.
 """
 
 from dataclasses import replace
@@ -15,7 +14,7 @@ from consensus.redistribution.partitioner import plan_document, planner
 from consensus.redistribution.partitioner.groups import find_groups, newer_groups
 from consensus.redistribution.partitioner.idle import Room
 from consensus.redistribution.partitioner.move_list import explained, group_by_group
-from consensus.redistribution.partitioner.request import Limit, Request, sample_of, serve
+from consensus.redistribution.partitioner.request import Limit, Request, sample_of
 from consensus.redistribution.partitioner.traffic import Sample
 
 UNLIMITED_SLACK: Final = 1e3
@@ -84,7 +83,3 @@ def answer(request: Request) -> dict[str, Any]:
     }
     document["predicted"] |= {"price": options.price, "accounts_seen": int(np.count_nonzero(sample.uses()))}
     return document
-
-
-if __name__ == "__main__":
-    serve(answer)

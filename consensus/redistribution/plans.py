@@ -6,22 +6,17 @@ Numba compiles the partitioner once per installation, which is called *warming*.
 
 import asyncio
 import copy
-import os
-import sys
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
-import msgspec
-
-from consensus import project
+from consensus import child
 from consensus.client.admin_client import Ask
 from consensus.protocol.births import Births, births_in
 from consensus.protocol.shard_map import ShardMap
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId, NodeId
 from consensus.redistribution.partitioner import cache
-from consensus.supervisor.process_lifetime import make_die_with_parent_hook
 
 if TYPE_CHECKING:  # NumPy uses a lot of memory, so it is imported only when a plan needs it
     import numpy as np
@@ -30,8 +25,6 @@ if TYPE_CHECKING:  # NumPy uses a lot of memory, so it is imported only when a p
     from consensus.redistribution.partitioner.request import Request
     from consensus.redistribution.partitioner.traffic import Sample, Traffic
 
-LINE_BYTES_MAX: Final = 64 << 20
-"""The longest line that the subprocess may print. A whole plan is one line of JSON."""
 TIMEOUT_S: Final = 300.0
 EVENTS_MAX: Final = 5_000
 """The maximum number of the partitioner's progress events that are returned with a plan."""
@@ -39,9 +32,10 @@ INTERPRETED_TRANSACTIONS_MAX: Final = 100
 """Up to this many transactions, plain Python finishes sooner than the compiled code would load."""
 QUICK_TRANSACTIONS_MAX: Final = 1_000_000
 """Up to this many transactions, the quick method finishes sooner than Numba could compile the partitioner."""
-_PLANNING: Final = "consensus.redistribution.partitioner.planning"
-_WARM_UP: Final = "consensus.redistribution.partitioner.warm_up"
-_BY_PERIODS: Final = "consensus.redistribution.period_plan"
+_PLANNING: Final = "consensus.redistribution.partitioner.planning:answer_aloud"
+_WARM_UP: Final = "consensus.redistribution.partitioner.warm_up:warm_at_lowest_priority"
+_BY_PERIODS: Final = "consensus.redistribution.period_plan:answer"
+_EXACT: Final = "consensus.redistribution.exact_partition:answer"
 _INTERPRETED: Final = {"NUMBA_DISABLE_JIT": "1"}
 ROUNDS_MAX: Final = 128
 """The maximum number of requests to one node per call of :func:`gather`. The next call reads the rest."""
@@ -195,8 +189,8 @@ class Placement(ShardMap):
         return True
 
 
-_warming_processes: set[asyncio.subprocess.Process] = set()
-"""The processes that are compiling the partitioner. :func:`_kill_warming` removes those that it kills."""
+_warming: set[asyncio.Task[None]] = set()
+"""The tasks whose processes are compiling the partitioner."""
 
 
 async def is_warm() -> bool:
@@ -213,25 +207,16 @@ async def warm() -> None:
     """
     if await is_warm():
         return
-    process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", _WARM_UP),
-        stdin=asyncio.subprocess.DEVNULL,
-        stdout=asyncio.subprocess.DEVNULL,
-        stderr=asyncio.subprocess.PIPE,
-        cwd=project.folder(),
-        preexec_fn=make_die_with_parent_hook(),
-    )
-    _warming_processes.add(process)
+    task = asyncio.create_task(child.run(_WARM_UP))
+    _warming.add(task)
+    task.add_done_callback(_warming.discard)
     try:
-        _, stderr = await process.communicate()
-    finally:
-        killed_for_plan = process not in _warming_processes
-        _warming_processes.discard(process)
-        if process.returncode is None:
-            process.kill()
-            await process.wait()
-    if process.returncode and not killed_for_plan:
-        raise PlanError(f"the partitioner was not compiled: {stderr[-500:].decode('utf-8', 'replace')}")
+        await task
+    except asyncio.CancelledError:
+        if (caller := asyncio.current_task()) and caller.cancelling():  # otherwise a plan has killed it
+            raise
+    except (child.ChildError, ValueError) as error:
+        raise PlanError(f"the partitioner was not compiled: {error}") from error
 
 
 async def compile_first(report: Callable[[str], None]) -> None:
@@ -331,62 +316,43 @@ async def partition_exactly(
     environment = _INTERPRETED if sample.count <= INTERPRETED_TRANSACTIONS_MAX else {}
     if not environment:
         _kill_warming()
-    plan, _events = await _run_partitioner(
-        "consensus.redistribution.exact_partition", request, environment=environment
-    )
+    plan, _ = await _run_partitioner(_EXACT, request, environment=environment)
     clusters = placement.clusters
     moves = [(vertex + 1, clusters[source], clusters[target]) for vertex, source, target in plan["moves"]]
     return moves, plan["before"], plan["after"]
 
 
 def _kill_warming() -> None:
-    while _warming_processes:
-        process = _warming_processes.pop()
-        if process.returncode is None:
-            process.kill()
+    for task in _warming:
+        task.cancel()
 
 
 async def _run_partitioner(
-    module: str,
+    function: str,
     request: Request,
     on_event: Callable[[dict[str, Any]], None] = lambda event: None,
     environment: Mapping[str, str] = {},
 ) -> tuple[dict[str, Any], list[dict[str, Any]]]:
-    """Send a request to ``python -m module``. Returns the plan, and the events that preceded it.
+    """Pass a request to ``function`` in a child. Returns the plan, and the events that preceded it.
 
     Raises:
         PlanError: the process exited without a plan, or took too long.
     """
-    process = await asyncio.create_subprocess_exec(
-        sys.executable,
-        "-m",
-        module,
-        stdin=asyncio.subprocess.PIPE,
-        stdout=asyncio.subprocess.PIPE,
-        stderr=asyncio.subprocess.PIPE,
-        cwd=project.folder(),
-        env={**os.environ, **environment},
-        preexec_fn=make_die_with_parent_hook(),
-        limit=LINE_BYTES_MAX,
-    )
+    events: list[dict[str, Any]] = []
+
+    def on_told(event: dict[str, Any]) -> None:
+        on_event(event)
+        if len(events) < EVENTS_MAX:
+            events.append(event)
+
     try:
-        async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as group:
-            stderr_task = group.create_task(_read_all(process.stderr))
-            group.create_task(_write_and_close(process.stdin, msgspec.msgpack.encode(request)))
-            stdout_task = group.create_task(_read_output(process.stdout, on_event))
-        await process.wait()
+        plan = await child.run(
+            function, request, on_told=on_told, environment=environment, timeout_s=TIMEOUT_S
+        )
     except TimeoutError:
         raise PlanError(f"no plan within {TIMEOUT_S:g} s") from None
-    finally:
-        if process.returncode is None:
-            process.kill()
-            await process.wait()
-    last_line, events = stdout_task.result()
-    if "plan" not in last_line:
-        stderr_tail = stderr_task.result()[-500:].decode("utf-8", "replace")
-        message = last_line.get("error") or stderr_tail or "no message"
-        raise PlanError(f"the partitioner ended with status {process.returncode}: {message}")
-    plan: dict[str, Any] = last_line["plan"]
+    except (child.ChildError, ValueError) as error:
+        raise PlanError(f"the partitioner failed: {error}") from error
     return plan, events
 
 
@@ -406,34 +372,3 @@ def _with_bank_ids(plan: dict[str, Any], clusters: list[ClusterId]) -> dict[str,
         for move in step.get("moves", ()):
             move[1] = clusters[move[1]]
     return plan
-
-
-async def _write_and_close(stdin: Any, data: bytes) -> None:
-    try:
-        stdin.write(data)
-        await stdin.drain()
-        stdin.close()
-    except BrokenPipeError, ConnectionResetError:
-        # The process exited before it had read everything; its status and stderr say why.
-        return
-
-
-async def _read_all(stream: Any) -> bytes:
-    data: bytes = await stream.read()
-    return data
-
-
-async def _read_output(
-    stdout: Any, on_event: Callable[[dict[str, Any]], None]
-) -> tuple[dict[str, Any], list[dict[str, Any]]]:
-    """Read lines of JSON until the process closes stdout. Returns the last line, and the events."""
-    last_line: dict[str, Any] = {}
-    events: list[dict[str, Any]] = []
-    while line := await stdout.readline():
-        last_line = msgspec.json.decode(line)
-        event = last_line.get("event")
-        if event is not None:
-            on_event(event)
-            if len(events) < EVENTS_MAX:
-                events.append(event)
-    return last_line, events

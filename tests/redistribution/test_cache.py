@@ -6,10 +6,12 @@ importing Numba.
 
 import asyncio
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import numpy as np
 import pytest
 
+from consensus import child
 from consensus.redistribution import plans
 from consensus.redistribution.partitioner import cache
 from consensus.redistribution.partitioner.request import request_of, sample_of
@@ -18,25 +20,12 @@ from consensus.supervisor.temporary_bank import topology_of
 
 
 async def test_warm_cache_is_not_compiled_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    started_commands: list[tuple[str, ...]] = []
-
-    class FinishedProcess:
-        returncode = 0
-
-        async def communicate(self) -> tuple[None, bytes]:
-            return None, b""
-
-    async def start_process(*command: str, **options: object) -> FinishedProcess:
-        started_commands.append(command[1:])
-        return FinishedProcess()
-
     monkeypatch.setattr(cache, "folder", lambda: tmp_path)
-    monkeypatch.setattr(asyncio, "create_subprocess_exec", start_process)
+    monkeypatch.setattr(child, "run", run := AsyncMock())
     await plans.warm()
-    assert started_commands == [("-m", "consensus.redistribution.partitioner.warm_up")]
     cache.mark_warm()
     await plans.warm()
-    assert len(started_commands) == 1
+    run.assert_awaited_once()
 
 
 def test_cache_is_not_warm_for_a_copy_of_the_source_folder(
@@ -50,17 +39,8 @@ def test_cache_is_not_warm_for_a_copy_of_the_source_folder(
 
 
 async def test_compilation_failure_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    class FailedProcess:
-        returncode = 1
-
-        async def communicate(self) -> tuple[None, bytes]:
-            return None, b"no room"
-
-    async def start_process(*command: str, **options: object) -> FailedProcess:
-        return FailedProcess()
-
     monkeypatch.setattr(cache, "folder", lambda: tmp_path)
-    monkeypatch.setattr(asyncio, "create_subprocess_exec", start_process)
+    monkeypatch.setattr(child, "run", AsyncMock(side_effect=child.ChildError("no room")))
     with pytest.raises(plans.PlanError, match="no room"):
         await plans.warm()
 
@@ -68,40 +48,23 @@ async def test_compilation_failure_is_reported(tmp_path: Path, monkeypatch: pyte
 async def test_plan_kills_background_compilation_instead_of_waiting(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    class CompilingProcess:
-        """Compiles until it is killed."""
+    compiler_started = asyncio.Event()
 
-        returncode: int | None = None
-
-        def __init__(self) -> None:
-            self.exited = asyncio.Event()
-
-        async def communicate(self) -> tuple[None, bytes]:
-            await self.exited.wait()
-            return None, b""
-
-        def kill(self) -> None:
-            self.returncode = -9
-            self.exited.set()
-
-    compiler, compiler_started = CompilingProcess(), asyncio.Event()
-
-    async def start_process(*command: str, **options: object) -> CompilingProcess:
-        if not command[-1].endswith(".warm_up"):
+    async def run(function: str, *arguments: object, **options: object) -> None:
+        if "warm_up" not in function:
             raise ConnectionError("this test stops before the planning process starts")
         compiler_started.set()
-        return compiler
+        await asyncio.Event().wait()
 
     monkeypatch.setattr(cache, "folder", lambda: tmp_path)
-    monkeypatch.setattr(asyncio, "create_subprocess_exec", start_process)
+    monkeypatch.setattr(child, "run", run)
     warming = asyncio.create_task(plans.warm())
     await compiler_started.wait()
     zeros = np.zeros(9, dtype=np.int64)
     empty_sample = Sample(9, np.zeros(1, dtype=np.int64), np.zeros(0, dtype=np.int32), zeros)
     with pytest.raises(ConnectionError):
         await plans.make_plan(empty_sample, plans.Placement(topology_of(3, 1, 9, 1)), {"quick": False})
-    await warming
-    assert compiler.returncode == -9
+    assert await warming is None
 
 
 def test_request_arrays_are_writable_as_the_compiled_code_expects() -> None:

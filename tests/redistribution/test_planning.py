@@ -4,8 +4,6 @@ It must make the same plan as a direct call of the planner, and print its progre
 The data that it adds for display must be limited in size.
 """
 
-import subprocess
-import sys
 from dataclasses import replace
 from functools import cache
 from typing import Any
@@ -42,20 +40,12 @@ def scattered_groups() -> tuple[Sample, Any]:
     return sample, np.repeat(np.arange(3, dtype=np.int32), ACCOUNTS // 3)
 
 
-@pytest.mark.long
-def test_subprocess_makes_the_same_plan_as_the_planner() -> None:
+async def test_subprocess_makes_the_same_plan_as_the_planner() -> None:
     sample, current_blocks = scattered_groups()
     request = request_of(sample, current_blocks, 3, seed=7)
-    process = subprocess.run(
-        [sys.executable, "-m", "consensus.redistribution.partitioner.planning"],
-        input=msgspec.msgpack.encode(request),
-        capture_output=True,
-        check=True,
-    )
-    lines = [msgspec.json.decode(line) for line in process.stdout.splitlines()]
-    assert all(line.keys() == {"event"} for line in lines[:-1])
-    assert {line["event"]["k"] for line in lines[:-1]} >= {"hg.moves", "hg.quality"}
-    plan_document = lines[-1]["plan"]
+    plan_document, events = await plans._run_partitioner(plans._PLANNING, request)
+    assert {event["k"] for event in events} >= {"hg.moves", "hg.quality"}
+    assert msgspec.json.decode(msgspec.json.encode([plan_document, events])) == [plan_document, events]
     expected = plan(sample, current_blocks, Options(k=3, seed=7))
     assert (plan_document["id"], plan_document["status"]) == (expected.id, "planned")
     assert plan_document["moves"] == [list(move) for move in expected.moves]
@@ -118,17 +108,13 @@ def test_cost_curve_runs_from_current_to_predicted_figures() -> None:
     assert len(table_rows) > 2 and all(km1_by_move_count[row["moves"]] == row["km1"] for row in table_rows)
 
 
-def test_invalid_request_is_reported_as_an_error() -> None:
-    sample, current_blocks = scattered_groups()
-    request = request_of(sample, current_blocks, 3, max_moves=-1)
-    process = subprocess.run(
-        [sys.executable, "-m", "consensus.redistribution.partitioner.planning"],
-        input=msgspec.msgpack.encode(request),
-        capture_output=True,
-        check=False,
-    )
-    assert process.returncode == 1
-    assert "max_moves" in msgspec.json.decode(process.stdout.splitlines()[-1])["error"]
+async def test_invalid_request_is_reported_as_an_error() -> None:
+    with pytest.raises(plans.PlanError, match="max_moves"):
+        await plans.make_plan(
+            scattered_groups()[0],
+            plans.Placement(generate(accounts=ACCOUNTS)),
+            {"max_moves": -1, "quick": False},
+        )
 
 
 def test_partners_of_a_move_reflect_all_earlier_moves() -> None:

@@ -142,7 +142,7 @@ async def test_partitioner_compiler_exits_with_its_parent() -> None:
     try:
         await until(lambda: bool(parent.children()), "the compiler is spawned")
         (compiler,) = parent.children()
-        await until(lambda: " ".join(compiler.cmdline()).endswith(".warm_up"), "the compiler runs")
+        await until(lambda: ".warm_up:" in compiler.cmdline()[-1], "the compiler runs")
     finally:
         parent.kill()
         parent.wait(10)

@@ -10,7 +10,10 @@ class FaultError(ValueError):
         self.line = line
         self.column = column
         self.cause = cause
-        super().__init__(f"line {line}, column {column}: {cause}")
+        super().__init__(line, column, cause)  # so that it can be pickled
+
+    def __str__(self) -> str:
+        return f"line {self.line}, column {self.column}: {self.cause}"
 
 
 class Cell(NamedTuple):

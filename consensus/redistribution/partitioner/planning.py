@@ -1,10 +1,4 @@
-"""Makes a plan in a separate process: ``python -m consensus.redistribution.partitioner.planning``.
-
-Planning keeps a core busy for seconds and needs memory, which would slow down the site.
-
-The program reads one :class:`~consensus.redistribution.partitioner.request.Request` (msgpack) from stdin. It
-writes lines of JSON: ``{"event": {…}}`` for each event of the search, and finally ``{"plan": {…}}``.
-"""
+"""Makes a plan in a child process, since it keeps a core busy for seconds and needs much memory."""
 
 import os
 from collections.abc import Callable
@@ -12,10 +6,11 @@ from typing import Any, Final
 
 import numpy as np
 
+from consensus import child
 from consensus.redistribution.partitioner import cache, quick
 from consensus.redistribution.partitioner.plan_document import document
 from consensus.redistribution.partitioner.planner import Options, plan
-from consensus.redistribution.partitioner.request import Request, print_line, sample_of, serve
+from consensus.redistribution.partitioner.request import Request, sample_of
 
 MOVES_SENT_MAX: Final = 20_000
 """At most this many moves of the search are sent as events."""
@@ -62,11 +57,7 @@ def answer(request: Request, on_event: Callable[[dict[str, Any]], None]) -> dict
     return document(request, new_plan)
 
 
-def _answer_aloud(request: Request) -> dict[str, Any]:
+def answer_aloud(request: Request) -> dict[str, Any]:
     if cache.is_warm() and not request.quick:  # at low priority, plain Python or compiling would starve
         os.nice(NICE)
-    return answer(request, lambda event: print_line({"event": event}))
-
-
-if __name__ == "__main__":
-    serve(_answer_aloud)
+    return answer(request, child.tell)

@@ -4,8 +4,6 @@ This module loads no compiled code.
 """
 
 import math
-import sys
-from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -173,18 +171,3 @@ def sample_of(request: Request) -> tuple[Sample, Ids]:
     start, accounts = array(request.start, "<i8"), array(request.accounts, "<i4")
     sample = Sample(request.vertices, start, accounts, array(request.reads, "<i8"))
     return sample, array(request.current, "<i4")
-
-
-def serve(answer: Callable[[Request], dict[str, Any]]) -> None:
-    """The main function of a planner's process: read a request from stdin, and print its plan as JSON."""
-    request = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=Request)
-    try:
-        print_line({"plan": answer(request)})
-    except ValueError as error:
-        print_line({"error": str(error)})
-        raise SystemExit(1) from error
-
-
-def print_line(document: dict[str, Any]) -> None:
-    sys.stdout.buffer.write(msgspec.json.encode(document) + b"\n")
-    sys.stdout.buffer.flush()

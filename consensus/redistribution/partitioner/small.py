@@ -3,9 +3,6 @@
 This module cuts such a graph out of a large one, and gets the partitioner's steps on it, move by move.
 """
 
-import os
-import subprocess
-import sys
 from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Final
@@ -13,7 +10,7 @@ from typing import Final
 import msgspec
 import numpy as np
 
-from consensus import project
+from consensus import child
 from consensus.files.small_graph import Net, SmallGraph
 from consensus.redistribution.partitioner.nets import Nets
 from consensus.redistribution.partitioner.traffic import Ids, Ints
@@ -78,16 +75,13 @@ def step(graphs: Sequence[SmallGraph]) -> list[Steps]:
 
     The work is done by :mod:`.stepped`, in another process.
     """
-    finished = subprocess.run(
-        [sys.executable, "-m", f"{__package__}.stepped"],
-        input=b"".join(msgspec.json.encode(graph) + b"\n" for graph in graphs),
-        stdout=subprocess.PIPE,
-        cwd=project.folder(),
-        env={**os.environ, "NUMBA_DISABLE_JIT": "1"},
-        timeout=TIMEOUT_S,
-        check=True,
+    steps: list[Steps] = child.call(
+        f"{__package__}.stepped:steps_of_each",
+        graphs,
+        environment={"NUMBA_DISABLE_JIT": "1"},
+        timeout_s=TIMEOUT_S,
     )
-    return [msgspec.json.decode(line, type=Steps) for line in finished.stdout.splitlines()]
+    return steps
 
 
 class Large:

@@ -2,11 +2,9 @@
 
 The real :func:`~.fm.fm_pass`, :func:`~.refine.refine` and :func:`~.multilevel.multilevel` run, but a few of
 the functions that they call are replaced by recording wrappers. That is impossible in compiled code, so this
-module runs as a separate program, with ``NUMBA_DISABLE_JIT=1``. It reads a ``SmallGraph`` from each line of
-its input and writes a line of :class:`~.small.Steps`, both as JSON.
+module runs in a child process, with ``NUMBA_DISABLE_JIT=1``.
 """
 
-import sys
 from collections.abc import Callable
 from itertools import pairwise
 from types import FunctionType
@@ -82,6 +80,10 @@ def steps_of(small: SmallGraph) -> Steps:
     return Steps(small.limit, flat, levels)
 
 
+def steps_of_each(graphs: list[SmallGraph]) -> list[Steps]:
+    return [steps_of(graph) for graph in graphs]
+
+
 def steps_json(request: str) -> bytes:
     """The partitioner's steps on a small graph, as JSON, for the playground.
 
@@ -143,10 +145,3 @@ def _position(
         blocked=[vertex for vertex, target in moves if not fits(graph, state, term, vertex, target)],
         chosen=chosen,
     )
-
-
-if __name__ == "__main__":
-    for line in sys.stdin.buffer:
-        sys.stdout.buffer.write(
-            msgspec.json.encode(steps_of(msgspec.json.decode(line, type=SmallGraph))) + b"\n"
-        )

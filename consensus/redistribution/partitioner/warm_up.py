@@ -1,4 +1,4 @@
-"""Compiles the partitioner ahead of its first plan. As a program, it does so at the lowest priority."""
+"""Compiles the partitioner ahead of its first plan."""
 
 import os
 from typing import Final
@@ -37,6 +37,6 @@ def warm() -> None:
     cache.mark_warm()
 
 
-if __name__ == "__main__":
+def warm_at_lowest_priority() -> None:
     os.nice(LOWEST_PRIORITY)
     warm()

@@ -1,56 +1,38 @@
-"""Parses a file of test sets in a separate process: ``python -m consensus.course.testset.parser_process``.
-
-The process reads the file from stdin and writes its sets to stdout, in frames of a few hundred commands.
-Small frames let the caller decode the result without blocking its event loop for long. Each frame is
-preceded by its length, and a length of 0 marks the end.
-"""
+"""Cuts test sets into small *frames*, which an event loop can store or receive without pausing for long."""
 
 import gc
-import sys
 from collections.abc import Iterable, Iterator
 from typing import Final
 
 import msgspec
 
+from consensus import child
 from consensus.course.testset.commands import Command
-from consensus.course.testset.errors import FaultError
 from consensus.course.testset.parser import TestSet, parse
 
 COMMANDS_PER_FRAME: Final = 500
-LENGTH_BYTES: Final = 4
 
 
 class Frame(msgspec.Struct, array_like=True):
-    """One piece of the parser's result.
+    """One piece of a list of test sets.
 
     Attributes:
         sets: the sets that begin in this frame, each with an empty list of commands.
         commands: commands to append to the most recent set, which may have begun in an earlier frame.
-        fault: the (line, column, cause) of the error, if the file is invalid.
     """
 
     sets: list[TestSet] = []
     commands: list[Command] = []
-    fault: tuple[int, int, str] | None = None
 
 
 decode: Final = msgspec.msgpack.Decoder(Frame).decode
-_encode: Final = msgspec.msgpack.Encoder().encode
 
 
-def main() -> None:
+def tell_frames(data: bytes) -> None:
+    """In a child process, parse the file ``data``, and send the parent its frames."""
     gc.disable()  # collecting garbage would waste time, since the process exits soon
-    for frame in _parse_into_frames(sys.stdin.buffer.read()):
-        body = _encode(frame)
-        sys.stdout.buffer.write(len(body).to_bytes(LENGTH_BYTES) + body)
-    sys.stdout.buffer.write(bytes(LENGTH_BYTES))  # the end marker: a length of 0
-
-
-def _parse_into_frames(data: bytes) -> Iterable[Frame]:
-    try:
-        return split_into_frames(parse(data))
-    except FaultError as error:
-        return [Frame(fault=(error.line, error.column, error.cause))]
+    for frame in split_into_frames(parse(data)):
+        child.tell(msgspec.msgpack.encode(frame))
 
 
 def split_into_frames(sets: Iterable[TestSet]) -> Iterator[Frame]:
@@ -71,7 +53,3 @@ def append_frame(sets: list[TestSet], frame: Frame) -> None:
     sets += frame.sets
     if frame.commands:
         sets[-1].commands.extend(frame.commands)
-
-
-if __name__ == "__main__":
-    main()
