@@ -1,20 +1,22 @@
 """Read from cursor to cursor, the pages have each commit once, or say what they lack."""
 
+import asyncio
 import shutil
 
 import pytest
 
+from consensus.client.errors import OperatorError
 from consensus.client.exports import history_page
 from consensus.client.exports.history_page import Cursor
 from consensus.client.exports.history_reading import MismatchError
 from consensus.client.history import Replicas
 from consensus.storage.history_room import Room
-from tests.virtual.bank import Setup, on_virtual_bank
+from tests.virtual.bank import Setup, on_virtual_bank, until
 from tests.virtual.following import Follower
 from tests.virtual.test_export import PAYMENTS, TWO, kill, pay
 from tests.virtual.test_export_positions import FORGETFUL, TO_AND_FRO, put_back, restart
 from tests.virtual.test_heirs import TRIOS, switch_off
-from tests.virtual.test_history_backups import named, restore, save
+from tests.virtual.test_history_backups import PAIR, named, restore, save
 
 BULK = [(1, 2 + i, 1) for i in range(7)]
 
@@ -131,7 +133,54 @@ async def test_a_cursor_stops_growing_with_resets(bank, monkeypatch):
         page = await follower.page()
         assert (page.began_anew, len(page.commits)) == (True, 2)
         assert {gap.cause for gap in page.gaps} == {"restore"}
-    assert len(page.next.position.earlier) == 3
+    assert len(page.next.position.earlier) == 2
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("restored", [1, 2])
+@on_virtual_bank(PAIR)
+async def test_a_backup_that_is_older_than_a_cursor_remembers_repeats_nothing(bank, monkeypatch, restored):
+    monkeypatch.setattr(history_page, "EARLIER_MAX", 3)
+    follower = Follower(bank)
+    await named(bank)
+    for number in range(3):
+        await pay(bank, PAYMENTS[:4])
+        await follower.rest()
+        await save(bank, f"backup {number}")
+        await restore(bank, f"backup {number}")
+    await follower.rest()
+    await restore(bank, f"backup {restored}")
+    if restored == 2:
+        await follower.check()
+    else:
+        with pytest.raises(MismatchError, match="older"):
+            await follower.page()
+
+
+@pytest.mark.long
+@on_virtual_bank(Setup(clusters=1, accounts=20))
+async def test_a_deposed_leader_that_answers_alone_does_not_end_a_cursor(bank):
+    follower, deposed = Follower(bank), bank.leader(1).me
+    others = [node for node in bank.nodes if node != deposed]
+    began_s = bank.loop.now
+    bank.nodes[deposed].replica.paxos.hold(60_000_000)
+    bank.network.cut([deposed], others, span_s=50)
+    bank.network.cut(others, [deposed], span_s=50)
+    bank.processes[deposed].pause(25)
+    await until(lambda: any(bank.nodes[node].replica.leads for node in others))
+    await pay(bank, TO_AND_FRO)
+    assert await follower.rest() == legs_of(TO_AND_FRO)
+    kill(bank, *others)
+    await asyncio.sleep(began_s + 26 - bank.loop.now)
+    assert bank.nodes[deposed].replica.leads
+    with pytest.raises(OperatorError) as refusal:
+        await follower.page()
+    assert not isinstance(refusal.value, MismatchError)
+    for node in others:
+        bank.start(node)
+    await asyncio.sleep(60)
+    await pay(bank, TO_AND_FRO)
+    assert await follower.rest() == legs_of(TO_AND_FRO)
 
 
 @pytest.mark.long

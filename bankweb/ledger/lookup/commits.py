@@ -42,7 +42,7 @@ class Commits(BankView):
 
         Read from cursor to cursor, the pages have each transaction once. Any site of the bank takes a cursor.
 
-        * 409: the cursor is of another bank, or an old copy of the bank has undone what it had read.
+        * 409: the cursor is of another bank, or a much older state of the bank has been put back.
         * 503: no node answers, or too many programs are reading. Ask again with the same cursor.
         """
         query = read_query(request, CURSOR, COMMITS, WAIT)
@@ -108,11 +108,9 @@ async def _read(cursor: Cursor, limit: int) -> Page:
     try:
         await (page := Page(client, cursor, limit)).read(dial)
     except MismatchError as error:
-        detail = (
-            "the cursor is of another bank, or an old copy of this bank has undone payments that it had "
-            "read; read your statements again, and start without a cursor"
-        )
-        raise Problem("conflict", detail, "cursor") from error
+        detail = "the cursor is of another bank, or a much older state of this bank has been put back"
+        remedy = "read your statements again, and start without a cursor"
+        raise Problem("conflict", f"{detail}; {remedy}", "cursor") from error
     except ClientError as error:
         raise Problem("unavailable", f"{error}; ask again with the same cursor") from error
     return page

@@ -12,8 +12,9 @@ from msgspec.structs import replace
 
 from consensus.client.bank import BankClient
 from consensus.client.exports.history_position import Bookmark, Position
-from consensus.client.exports.history_reading import Reading, by_time
+from consensus.client.exports.history_reading import MismatchError, Reading, by_time
 from consensus.client.history import Dial, Replicas
+from consensus.core.bank.origin import Origin
 from consensus.history.blocks import Block, Commit
 from consensus.history.holdings import Span
 from consensus.protocol.types import ClusterId, Slot
@@ -26,10 +27,14 @@ _UNPACKED_BYTES_MAX: Final = 1 << 16
 
 
 class Cursor(msgspec.Struct, array_like=True, frozen=True):
-    """Where the next page begins. ``is_at_end`` says that the last page had all there was."""
+    """Where the next page begins. ``is_at_end`` says that the last page had all there was.
+
+    It has dropped the bookmarks of the incarnations below ``remembers_from``.
+    """
 
     position: Position = Position()
     is_at_end: bool = False
+    remembers_from: int = 0
 
     @classmethod
     def parse(cls, text: str) -> Self:
@@ -58,7 +63,7 @@ class Page(Reading):
     def __init__(self, client: BankClient, start: Cursor, limit: int) -> None:
         super().__init__(client, True, start.position, SILENCE_MAX_S)
         self.commits: list[Commit] = []
-        self._limit = limit
+        self._limit, self._remembers_from = limit, start.remembers_from
         self._unread: dict[ClusterId, tuple[Block, Slot, int]] = {}
         """For each cluster that has a further commit: its block, its slot, and its index in that slot."""
 
@@ -70,6 +75,14 @@ class Page(Reading):
                 self.commits.append(commit)
             for cluster, (block, slot, index) in self._unread.items():
                 self.mark_read(cluster, block.within(Span(0, slot if index else slot - 1)), skip=index)
+
+    def _inherited(self, cluster: ClusterId, origin: Origin) -> Bookmark | None:
+        """Refuse a restored log of which only a dropped bookmark could tell how much was read."""
+        known = {each.incarnation for each in self.end.earlier if each.cluster == cluster}
+        ancestors = {ancestor.incarnation for ancestor in origin.ancestors}
+        if ancestors and min(ancestors) < self._remembers_from and not ancestors & known:
+            raise MismatchError("the restored backup is older than the cursor remembers")
+        return super()._inherited(cluster, origin)
 
     async def _commits_of(self, replicas: Replicas) -> AsyncIterator[tuple[int, Commit]]:
         cluster = replicas.source.cluster
@@ -84,7 +97,10 @@ class Page(Reading):
 
     @property
     def next(self) -> Cursor:
-        return Cursor(replace(self.end, earlier=self.end.earlier[-EARLIER_MAX:]), not self._unread)
+        surplus = sorted(each.incarnation for each in self.end.earlier)[:-EARLIER_MAX]
+        oldest = max(self._remembers_from, surplus[-1] + 1 if surplus else 0)
+        earlier = [each for each in self.end.earlier if each.incarnation >= oldest]
+        return Cursor(replace(self.end, earlier=earlier), not self._unread, oldest)
 
     @property
     def has_news(self) -> bool:

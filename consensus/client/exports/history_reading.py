@@ -79,9 +79,7 @@ class Reading:
         continue the earlier reading that ended at ``start``.
         """
         client, until_s = self._client, time.monotonic() + self._silence_max_s
-        await client.ready(
-            self._silence_max_s
-        )  # opening a session shows that a leader still has its majority
+        await client.ready(self._silence_max_s)
         start, now = self._start, (client.identity.name, client.incarnation)
         self.began_anew = start.incarnation > 0 and not start.is_in(*now)
         self.end = start.moved_to(*now)
@@ -92,7 +90,7 @@ class Reading:
                 raise OperatorError(
                     SECRET_REFUSED if client.secret_refused else "no node of the bank answers"
                 )
-            _require_same_bank(start, client, self._origins.values())
+            _require_same_bank(start, client, self._origins.values(), clusters)
             self._is_history_new = self.began_anew and not any(map(self._continues_history, clusters))
             for replicas in clusters:
                 self._place_bookmark(replicas)
@@ -127,8 +125,11 @@ class Reading:
         """
         cluster, bookmarks = replicas.source.cluster, self.end.clusters
         if origin := self._origins.get(cluster):
-            bookmark = bookmarks.get(cluster) or self.end.inherited_by(cluster, origin) or Bookmark()
+            bookmark = bookmarks.get(cluster) or self._inherited(cluster, origin) or Bookmark()
             bookmarks[cluster] = _fitted(bookmark, replicas)
+
+    def _inherited(self, cluster: ClusterId, origin: Origin) -> Bookmark | None:
+        return self.end.inherited_by(cluster, origin)
 
     def first_slot(self, replicas: Replicas) -> Slot:
         """The slot at which :meth:`blocks_of` begins."""
@@ -195,7 +196,9 @@ class Reading:
             raise OperatorError(f"cluster {gap.cluster}: {gap.detail}. To export the rest, add --partial")
 
 
-def _require_same_bank(start: Position, client: BankClient, origins: Iterable[Origin]) -> None:
+def _require_same_bank(
+    start: Position, client: BankClient, origins: Iterable[Origin], clusters: Sequence[Replicas]
+) -> None:
     """Raise an error unless the position ``start`` belongs to the client's bank.
 
     A bank that was restored from a backup of the position's bank counts as that bank.
@@ -208,12 +211,20 @@ def _require_same_bank(start: Position, client: BankClient, origins: Iterable[Or
             f"the position belongs to bank {start.bank}, but this is {this}; each needs its own position"
         )
     if client.incarnation < start.incarnation:
+        _require_all_answered(*clusters)
         raise _mismatch(f"it is in incarnation {start.incarnation}, and the bank in {client.incarnation}")
     if unknown := start.clusters.keys() - client.topology.listed_by_id.keys():
+        _require_all_answered(*clusters)
         raise MismatchError(
             f"earlier exports read cluster {min(unknown)}, which this topology lacks. Use the bank's "
             "present topology or, if a copy of the bank was put back, a new position"
         )
+
+
+def _require_all_answered(*clusters: Replicas) -> None:
+    """A node that is behind a position proves no loss: it may be a deposed leader that does not know it."""
+    if silent := [node for replicas in clusters for node in replicas.silent]:
+        raise OperatorError(f"node {min(silent)} does not answer, and the others are behind the position")
 
 
 def _fitted(bookmark: Bookmark, replicas: Replicas) -> Bookmark:
@@ -224,6 +235,7 @@ def _fitted(bookmark: Bookmark, replicas: Replicas) -> Bookmark:
     if not replicas.has_leader or bookmark.slot <= replicas.applied:
         return bookmark
     if bookmark.last and bookmark.last.slot > replicas.applied:
+        _require_all_answered(replicas)
         raise _undone(bookmark.last, replicas.source.cluster)
     return replace(bookmark, slot=replicas.applied)
 
