@@ -1,7 +1,7 @@
 """The commands that operators send to a node: their arguments, and what each does.
 
 A node executes commands even while it simulates a failure, except queries of its history.
-docs/protocol/operator-commands.md describes every command.
+docs/protocol/operator-commands.md groups the commands by purpose.
 """
 
 import asyncio
