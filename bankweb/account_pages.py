@@ -10,13 +10,14 @@ from django.shortcuts import redirect, render
 from django.utils.html import escape
 from django.views.decorators.http import require_http_methods, require_safe
 
+from bankweb.identity.request_keys import owner_of
+from bankweb.ledger import opening_page
 from bankweb.ledger.forms import OpeningForm
 from bankweb.ledger.gateway import gateway, incarnation
 from bankweb.ledger.lookup import history as stored_transactions
 from bankweb.ledger.lookup.account_history import chart_of, rows_of
 from bankweb.ledger.lookup.replicas import replicas_of
 from bankweb.ledger.lookup.statements import with_references
-from bankweb.ledger.opening_page import open_accounts
 from bankweb.ledger.schemas import AccountReplicas, KeptTransaction
 from bankweb.orchestration import births
 from bankweb.redistribution.moving.account_moves import describe_placement, moves_of
@@ -44,16 +45,21 @@ class DatesForm(forms.Form):
 async def find_account(request: HttpRequest) -> HttpResponse:
     """``/accounts/?account=7``: redirects to the account's page; with no number, to the last payer's.
 
-    A POST opens accounts.
+    A POST opens accounts, and ``?key=`` shows its form again.
     """
     if request.method == "POST":
-        return await open_accounts(request)
+        return await opening_page.open_accounts(request)
+    if "key" in request.GET:
+        return opening_page.resumed_form(request)
     number = request.GET.get("account", "").strip()
     if number.isascii() and number.isdecimal() and len(number) < 19:  # fits in an int64
         return redirect("account", int(number))
     newest = (await stored_transactions.page({}, "", limit=2)).rows
     payer = newest[0].sender if newest else None
     return redirect("account", payer if payer and payer <= births.last_account() else 1)
+
+
+find_account.resume_url = opening_page.resume_url  # for :mod:`bankweb.identity.gate`
 
 
 @require_safe
@@ -104,7 +110,7 @@ async def account(request: HttpRequest, account: int) -> HttpResponse:
         response["HX-Trigger"] = "account-changed, account-moved" if has_moved else "account-changed"
         return response
     context |= await _statement_context(current_state, dates, request.GET.get("cursor"))
-    context["opening_form"] = OpeningForm()
+    context["opening_form"] = OpeningForm(initial={"owner": owner_of(request)})
     return render(request, "account.html", context | await _owners_context(current_state))
 
 

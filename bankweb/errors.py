@@ -19,7 +19,7 @@ from django.urls import reverse
 from django.views.decorators.csrf import requires_csrf_token
 
 from bankweb.database_errors import describe_database_error
-from bankweb.identity.gate import is_api, originating_page_url
+from bankweb.identity.gate import is_api, originating_page_url, url_to_resume
 from bankweb.internals import skip_error_log
 from bankweb.ledger.forms import form_with_values, is_transfer, resume_url
 from bankweb.rest.problems import KINDS, RETRY_AFTER_S, Problem, to_response
@@ -98,7 +98,7 @@ def csrf_failure(request: HttpRequest, reason: str = "") -> HttpResponse:
             return HttpResponse(status=403, headers={"HX-Redirect": resume_url(request)})
         return render(request, "unsent.html", {"form": form_with_values(request, request.POST)}, status=403)
     detail = (
-        "The form is older than your session, as after signing in again in another tab. Nothing was done;"
-        f" go back to the form and send it again ({reason.rstrip('.')})."
+        "The form is older than your session, as after a sign-in in another tab, so it was not accepted."
+        f" Load its page again, and send it once more ({reason.rstrip('.')})."
     )
-    return _error_response(request, "forbidden", detail, originating_page_url(request))
+    return _error_response(request, "forbidden", detail, url_to_resume(request, request.resolver_match.func))

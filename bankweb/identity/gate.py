@@ -12,7 +12,7 @@ import re
 from functools import lru_cache
 from html import escape, unescape
 from typing import Any, Final
-from urllib.parse import unquote, urlencode, urlsplit
+from urllib.parse import unquote, urlsplit
 
 from asgiref.sync import markcoroutinefunction
 from django.conf import settings
@@ -94,7 +94,8 @@ class Gate:
             )
             problem = Problem("unauthenticated", detail, headers={"WWW-Authenticate": "Token"})
             return to_response(problem, request)
-        sign_in_url = f"{reverse('sign-in')}?{urlencode({'next': _url_after_sign_in(request, view)})}"
+        refused = {"unsent": 1} if request.method == "POST" else {}
+        sign_in_url = reverse("sign-in", query={"next": url_to_resume(request, view)} | refused)
         if request.headers.get("HX-Request"):
             # After a normal redirect, htmx would insert the whole sign-in page where a fragment belongs.
             fragment = request.headers.get("HX-Current-URL", "").partition("#")[2]
@@ -121,11 +122,11 @@ def originating_page_url(request: HttpRequest) -> str:
     return f"{path}?{page_url.query}" if page_url.query else path
 
 
-def _url_after_sign_in(request: HttpRequest, view: Any) -> str:
-    """The URL to open after sign-in.
+def url_to_resume(request: HttpRequest, view: Any) -> str:
+    """The URL at which a user goes on whose request was refused for lack of a valid session.
 
     A view may have the attribute ``resume_url``: a function that returns a URL with the values of the form
-    in a request, or "". A user without JavaScript then need not type them again.
+    in a request, or "". The form then keeps its Idempotency-Key, also without JavaScript.
     """
     resume_url = getattr(view, "resume_url", None)
     if resume_url is None or "HX-Request" in request.headers or body_too_large_response(request) is not None:

@@ -26,6 +26,9 @@ from bankweb.rest.snippets import snippet_url
 SIGN_IN_HEADER: Final = "Bank-Sign-In"
 """A proxy that has identified the bank's owner sends the bank's token in it (see :mod:`bankweb.jupyter`)."""
 WRONG_LINK: Final = "The token in your link is not the token of this bank."
+UNSENT: Final = (
+    "You were signed out, so your last click has paid and changed nothing. Repeat it after the sign-in."
+)
 NAME_TAKEN: Final = (
     "You have a token of this name, which was shown only once. Revoke it, or choose another name."
 )
@@ -39,7 +42,9 @@ async def sign_in(request: HttpRequest) -> HttpResponse:
     next_path, had_token = _without_token(next_path)  # the right one would have signed the user in
     # Signing out leads here without ``next``, and must not sign the user in again.
     is_vouched_for = request.method == "GET" and "next" in request.GET and SIGN_IN_HEADER in request.headers
+    unsent = UNSENT if "unsent" in request.GET else ""
     if is_vouched_for and await sessions.sign_in(request, request.headers[SIGN_IN_HEADER]):
+        messages.warning(request, unsent, "lasting")  # Django drops an empty message
         return redirect(next_path)
     error, wait_s = "", 0
     token = form_data.get("token", "").strip()
@@ -57,7 +62,7 @@ async def sign_in(request: HttpRequest) -> HttpResponse:
         if not error:
             return redirect(next_path)
     context = {"error": error or (WRONG_LINK if had_token else ""), "username": username, "next": next_path}
-    response = render(request, "sign_in.html", context, status=403 if error else 200)
+    response = render(request, "sign_in.html", context | {"unsent": unsent}, status=403 if error else 200)
     if wait_s:
         response.status_code, response["Retry-After"] = 429, wait_s
     return response

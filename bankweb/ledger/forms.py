@@ -53,13 +53,16 @@ class DigitsField(forms.IntegerField):
         return number
 
 
-class TransferForm(forms.Form):
+class OwnedForm(forms.Form):
+    owner = forms.CharField(required=False, widget=forms.HiddenInput)
+    """The user for whom the form was made. Under any other, its key would be new, and act again."""
+
+
+class TransferForm(OwnedForm):
     sender = DigitsField(label="From account", min_value=1)
     receiver = DigitsField(label="To account", min_value=1)
     amount = DigitsField(min_value=1, max_value=AMOUNT_MAX)
     key = _key_field(required=False)
-    owner = forms.CharField(required=False, widget=forms.HiddenInput)
-    """The user for whom the form was made. Under any other, its key would be new, and pay again."""
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
@@ -93,7 +96,7 @@ class TransferForm(forms.Form):
         return key, key and "{key}:{sender}:{receiver}:{amount}".format(**self.cleaned_data)
 
 
-class OpeningForm(forms.Form):
+class OpeningForm(OwnedForm):
     count = DigitsField(label="How many", min_value=1, max_value=OPENING_MAX, initial=1)
     key = _key_field(required=True)
 

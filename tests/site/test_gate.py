@@ -190,7 +190,8 @@ async def test_refused_form_leads_back_to_its_page(site: Site, referer: str, bac
     """
     headers = {"content-type": "application/x-www-form-urlencoded", "referer": referer}
     redirect = await site.request("POST", "/transactions/", b"sender=1", headers, token=None)
-    assert (redirect.status, redirect.headers["location"]) == (302, f"/sign-in/?{urlencode({'next': back})}")
+    assert redirect.headers["location"] == f"/sign-in/?{urlencode({'next': back})}&unsent=1"
+    assert "paid and changed nothing" in (await site.get(redirect.headers["location"], token=None)).text
     await site.sign_in()
     refusal = await site.request("POST", "/transactions/", b"sender=1", headers, token=None)
     assert refusal.status == 403
@@ -204,7 +205,7 @@ async def test_transfer_form_sent_without_a_session_is_filled_in_again_after_sig
         "POST", "/transactions/", b"sender=1&receiver=2&amount=3", form_headers, token=None
     )
     prefilled_form_url = "/transactions/?sender=1&receiver=2&amount=3"
-    assert redirect.headers["location"] == f"/sign-in/?{urlencode({'next': prefilled_form_url})}"
+    assert redirect.headers["location"] == f"/sign-in/?{urlencode({'next': prefilled_form_url})}&unsent=1"
 
 
 async def test_audit_log_is_read_only(site: Site, workers: dict[int, FakeWorker]) -> None:

@@ -2,10 +2,14 @@
 
 import asyncio
 import re
+from html import unescape
+from urllib.parse import parse_qs, urlencode, urlsplit
 
 import pytest
+from django.conf import settings
 
 from tests.site.fakes import restore_to, until
+from tests.site.test_people import FORM_HEADERS
 
 URL = "/api/accounts/"
 KEY = {"Idempotency-Key": "k"}
@@ -107,11 +111,47 @@ async def test_form_opens_once_however_often_it_is_sent(site, bank):
     await site.sign_in()
     bank.verdicts = ["unknown"]
     unanswered = await site.form("/accounts/", count=2, key="form-1")
-    assert unanswered.status == 422 and 'value="form-1"' in unanswered.text
+    page = await site.get(unanswered.headers["location"], token=None)
+    assert "may still be opened" in page.text and 'value="form-1"' in page.text
     for _ in range(2):
         assert (await site.form("/accounts/", count=2, key="form-1")).headers["location"] == "/accounts/61/"
     assert (await site.form("/accounts/", count=0, key="form-2")).status == 422
     assert bank.last_account == 62
+
+
+async def opening_form_at(site, address):
+    while (page := await site.get(address, token=None)).status == 302:
+        address = page.headers["location"]
+    form = page.text.partition('id="opening-form"')[2].partition("</form>")[0]
+    return dict(re.findall(r'name="(count|key|owner)" value="([^"]*)"', form))
+
+
+@pytest.mark.parametrize("has_signed_in_again", [False, True])
+async def test_an_unanswered_opening_outlasts_its_session(site, bank, has_signed_in_again):
+    await site.sign_in()
+    form = await opening_form_at(site, "/accounts/1/") | {"count": 2}
+    bank.verdicts = ["unknown"]
+    await site.form("/accounts/", **form)
+    del site.cookies[settings.SESSION_COOKIE_NAME]
+    headers = FORM_HEADERS | {"referer": "http://localhost/accounts/"}
+    if has_signed_in_again:
+        await site.sign_in()
+        refusal = await site.request("POST", "/accounts/", urlencode(form).encode(), headers, token=None)
+        back = unescape(re.search(r'href="([^"]+)">Back to the form', refusal.text)[1])
+    else:
+        refusal = await site.form("/accounts/", headers, **form)
+        [back] = parse_qs(urlsplit(refusal.headers["location"]).query)["next"]
+        await site.sign_in()
+    again = await site.form("/accounts/", **await opening_form_at(site, back) | {"count": 2})
+    assert (again.headers["location"], bank.last_account) == ("/accounts/61/", 62)
+
+
+async def test_another_users_opening_is_not_sent_again(site, bank):
+    await site.sign_in()
+    theirs = {"count": 2, "key": "form-1", "owner": "%237"}
+    page = await site.get((await site.form("/accounts/", **theirs)).headers["location"], token=None)
+    assert "Another user" in page.text and 'value="form-1"' not in page.text
+    assert bank.last_account == 60
 
 
 @pytest.mark.parametrize("verdict", ["unknown", "lost", "refused:no_majority"])

@@ -85,22 +85,19 @@ export function startDrafts(isSignedOut, showToast) {
     if (isResumed && restoreFields(pageForms(), draft.rows) > 0) showToast("Your input has been restored. It was not sent.", "info");
   }
   const signInLink = find("#signed-out a");
-  signInLink?.addEventListener("click", () => {
-    saveDraft(true);
-    // The address has changed with what the page shows.
-    signInLink.search = new URLSearchParams({ next: currentUrl() });
-    signInLink.hash = location.hash;
-  });
-  document.addEventListener("submit", (event) => {
-    if (event.target.method === "dialog") return;
-    if (!isSignedOut() || !signInLink) {
-      saveDraft(false);
-      return;
-    }
-    // The site would reject the form, so sign in first. The link's click handler saves the draft.
+  const signIn = (event, query) => {
     event.preventDefault();
     event.stopImmediatePropagation();
-    signInLink.click();
+    saveDraft(true);
+    // The address has changed with what the page shows.
+    location.assign(`${signInLink.pathname}?${new URLSearchParams({ next: currentUrl(), ...query })}${location.hash}`);
+  };
+  signInLink?.addEventListener("click", signIn);
+  document.addEventListener("submit", (event) => {
+    if (event.target.method === "dialog") return;
+    // The site would reject the form, so sign in first.
+    if (isSignedOut() && signInLink) signIn(event, { unsent: 1 });
+    else saveDraft(false);
   }, { capture: true });
   document.addEventListener("htmx:after:request", ({ detail: { ctx } }) => {
     if (!isErrorStatus(ctx.response.status) && ctx.request.method !== "GET") discardDraft();
