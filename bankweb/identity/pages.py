@@ -27,7 +27,7 @@ SIGN_IN_HEADER: Final = "Bank-Sign-In"
 """A proxy that has identified the bank's owner sends the bank's token in it (see :mod:`bankweb.jupyter`)."""
 WRONG_LINK: Final = "The token in your link is not the token of this bank."
 UNSENT: Final = (
-    "You were signed out, so your last click has paid and changed nothing. Repeat it after the sign-in."
+    "Your last click did nothing and paid nothing, because you were signed out. You can repeat it."
 )
 NAME_TAKEN: Final = (
     "You have a token of this name, which was shown only once. Revoke it, or choose another name."

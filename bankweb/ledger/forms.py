@@ -129,7 +129,7 @@ class FilterForm(forms.Form):
         max_length=KEY_BYTES_MAX,
         required=False,
         strip=False,  # a reference may begin or end with a space
-        widget=forms.SearchInput({"placeholder": "account, id, reference or key"}),
+        widget=forms.SearchInput({"placeholder": "account, id, key, reference, file"}),
     )
 
     def __init__(self, data: Mapping[str, Any]) -> None:

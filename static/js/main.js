@@ -209,7 +209,7 @@ async function start() {
     await startReplay(replayUrl, narrateBriefly);
   } catch (error) {
     find("[data-live=where]").textContent = `It cannot be played: ${error.message}`;
-    text(find("[data-loading]"), "The recording cannot be played.");
+    text(find("[data-loading]"), `The recording cannot be played: ${error.message}.`);
   }
 }
 

@@ -47,7 +47,13 @@ def test_a_new_cluster_takes_the_place_of_one_that_is_resized(browser, tmp_path,
         expect(menu.get_by_text("That cluster gets a new number")).to_be_visible()
         assert serious_violations(page, axe) == []
         page.evaluate(RECORD_WHAT_IS_TOLD)
+        held = []
+        page.route("**/resize/", lambda route: held.append(route))
         click(menu, "Resize it")
+        for _ in range(2):
+            page.wait_for_event("response", lambda response: "/api/map/now/" in response.url)
+        expect_caption(page, "Resizing cluster 1")
+        held[0].continue_()
         expect_caption(page, "The resize is done: cluster 3, with 3 nodes")
         told = page.evaluate("told")
         assert not [each for each in told if re.search("being added|partners|fill|Undo", each)], told
@@ -73,9 +79,14 @@ def test_every_link_works_on_a_bank_without_its_first_clusters(browser, tmp_path
         visitor.sign_in_without_page()
         page, request = visitor.page, visitor.context.request
         api_post(visitor, "/api/transactions/", sender=1, receiver=40, amount=1)
+        names = visitor.open_live_page("/shards/").locator(".map-names button")
+        expect(names).to_have_text(["Cluster 1", "Cluster 2"])
+        page.evaluate("Object.defineProperty(document, 'hidden', { value: true, configurable: true })")
         for cluster, nodes in ((1, 3), (2, 2)):
             api_post(visitor, f"/api/clusters/{cluster}/resize/", nodes=nodes)
             until(partial(is_resized, visitor, cluster), "the resize is done")
+        page.evaluate("delete document.hidden")
+        expect(names).to_have_text(["Cluster 3", "Cluster 4"])
         api_post(visitor, "/api/transactions/", sender=1, receiver=40, amount=1)
 
         waiting, seen, count_by_kind = {*PATH_BY_PAGE.values(), "/accounts/1/"}, set(), Counter()
@@ -91,6 +102,11 @@ def test_every_link_works_on_a_bank_without_its_first_clusters(browser, tmp_path
         assert any("/redistributions/" in path and "account=" in path for path in seen)
 
         expect(visitor.open_live_page().locator("#stage")).to_contain_text("20 accounts, 20 moved in")
+        drain = api_get(visitor, "/api/redistributions/")["results"][0]["id"]
+        visitor.open_live_page(f"/redistributions/{drain}/")
+        expect(names.filter(has_text="Cluster 2")).to_be_disabled()
+        page.goto("/people/")
+        expect(page.get_by_text("began to drain cluster 2")).to_be_visible()
         for path in ("/shards/clusters/1/", "/api/nodes/1/", "/consensus/1/"):
             assert "is retired" in request.get(path).text(), path
         page.goto("/testsets/")
@@ -122,3 +138,21 @@ def test_a_page_that_has_missed_a_retirement_goes_on_without_a_reload(browser, t
         expect(page.get_by_role("button", name="Cluster 1: open")).to_have_count(0)
         assert page.evaluate("window.isSamePage")
         visitor.close()
+
+
+def test_a_resize_says_that_it_waits_for_a_dead_cluster(browser, tmp_path):
+    with running_bank(tmp_path / "bank", "--clusters", "2", "--nodes", "1", "--accounts", "40") as url:
+        visitor = Visitor(browser, url, reduced_motion="reduce")
+        visitor.sign_in_without_page()
+        page = visitor.open_live_page("/shards/")
+        api_post(visitor, "/api/nodes/2/kill/")
+        click(page, "Cluster 1")
+        page.get_by_text("Resize it…").click()
+        click(page, "Resize it")
+        expect(page.locator("[data-caption]")).to_contain_text(
+            re.compile("Cluster 1 is being resized.* cluster 2"), timeout=WAIT_MS
+        )
+        visitor.heal()
+        expect_caption(page, "The resize is done")
+        visitor.close()
+    assert visitor.page_problems == []

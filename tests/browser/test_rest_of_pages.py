@@ -98,7 +98,7 @@ def test_a_route_takes_a_file_and_shows_a_refusal_or_a_lost_answer(visit: Visit)
     page.get_by_label("Its type").select_option("text/csv")
     assert '"committed": 1' in send(page, "200")
     page.route("**/bulk/", lambda route: route.abort())
-    assert "may have been carried out" in send(page, "No answer")
+    assert "may have been done" in send(page, "No answer")
     refused, lost = visitor.page_problems
     assert "400" in refused and "ERR_FAILED" in lost
     visitor.page_problems.clear()

@@ -10,7 +10,9 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.browser.accessibility import problems_by_layout
+from tests.browser.bank import running_bank
 from tests.browser.conftest import Visitor
+from tests.browser.test_consensus import auth_headers
 
 type Visit = Callable[..., Visitor]
 OVERSIZED_BYTES = 50 * 1024 * 1024
@@ -158,6 +160,43 @@ def test_file_of_transfers_shows_its_statuses(visit: Visit, tmp_path: Path, axe:
     preview(page, file)
     page.get_by_role("button", name="anyway").click()
     expect(page.locator("[data-state=complete] .answer dd")).to_have_text(["1", "1"])
+
+
+@pytest.mark.controls
+def test_an_old_file_is_found_by_its_name_and_among_the_older_files(browser, tmp_path: Path) -> None:
+    file = tmp_path / "january.csv"
+    file.write_text("from,to,amount\n1,2,3\n1,999,3\n")
+    with running_bank(tmp_path / "bank", "--clusters", "1", "--nodes", "1", "--accounts", "60") as url:
+        visitor = Visitor(browser, url)
+        visitor.sign_in_without_page()
+        page = visitor.page
+        preview(page, file)
+        expect(page.locator(".answer dd").nth(1)).to_have_text("1 of 2")
+        page.get_by_role("button", name="Pay a total").click()
+        expect(page.locator("#bulk")).to_have_attribute("data-state", "complete")
+        for sender in range(3, 53):
+            headers = auth_headers(visitor) | {"Idempotency-Key": f"bulk-{sender}"}
+            body = {"senders": [sender], "receivers": [1], "amounts": [1]}
+            assert page.request.post("/api/transactions/bulk/", headers=headers, data=body).ok
+
+        link = page.get_by_role("link", name="january.csv")
+        page.goto("/transactions/")
+        expect(link).to_have_count(0)
+        page.get_by_role("searchbox").fill("january")
+        page.get_by_role("button", name="Find").click()
+        link.click()
+        expect(page.get_by_role("heading", name="january.csv")).to_be_visible()
+
+        page.goto("/transactions/bulk/")
+        expect(link).to_have_count(0)
+        page.get_by_role("link", name="Older files").click()
+        link.click()
+        expect(page.get_by_role("heading", name="january.csv")).to_be_visible()
+        page.go_back()
+        page.locator("main").get_by_role("link", name="Transactions").click()
+        expect(page.get_by_role("searchbox")).to_be_visible()
+        visitor.close()
+    assert visitor.page_problems == []
 
 
 def test_any_column_can_choose_rows(visit: Visit, tmp_path: Path) -> None:

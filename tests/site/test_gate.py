@@ -191,7 +191,7 @@ async def test_refused_form_leads_back_to_its_page(site: Site, referer: str, bac
     headers = {"content-type": "application/x-www-form-urlencoded", "referer": referer}
     redirect = await site.request("POST", "/transactions/", b"sender=1", headers, token=None)
     assert redirect.headers["location"] == f"/sign-in/?{urlencode({'next': back})}&unsent=1"
-    assert "paid and changed nothing" in (await site.get(redirect.headers["location"], token=None)).text
+    assert "did nothing and paid nothing" in (await site.get(redirect.headers["location"], token=None)).text
     await site.sign_in()
     refusal = await site.request("POST", "/transactions/", b"sender=1", headers, token=None)
     assert refusal.status == 403

@@ -4,12 +4,18 @@ import { jsonOf } from "./json.js";
 import { sitePath } from "./site.js";
 
 export const MAY_BE_DONE = "It may have been done all the same; press again to find out.";
+const TRY_AGAIN = "; try again, or reload the page";
+export const SIGNED_OUT = "you are signed out; reload the page to sign in";
 
 /** With the site's message, if the answer has one. */
 export async function errorOf(response) {
   const { detail } = await jsonOf(response).catch(() => ({}));
-  return new Error(detail || `the site answered ${response.status}`);
+  const advice = response.status >= 500 ? TRY_AGAIN : "";
+  return Object.assign(new Error(detail || `the site answered ${response.status}${advice}`), { status: response.status });
 }
+
+/** Whether the request that threw `error` may succeed if it is repeated. */
+export const isPassing = (error) => error.cause instanceof TypeError || error.status >= 500;
 
 /**
  * Whether a proxy has answered in the site's place, with its own sign-in page or refusal. The document then gets the
@@ -22,14 +28,17 @@ export function isProxysSignIn({ ok, status, headers }) {
   return true;
 }
 
-/** `fetch` for the site's routes. Without an answer or without a session, it throws an error that says so. */
-export async function ask(url, options = {}) {
-  const response = await fetch(url, options).catch((cause) => {
+/**
+ * `fetch` for the site's routes. Without an answer or without a session, it throws an error that says so.
+ * A POST that only asks, such as for a preview, has `changes: false`.
+ */
+export async function ask(url, { method = "GET", changes = method !== "GET", ...options } = {}) {
+  const response = await fetch(url, { method, ...options }).catch((cause) => {
     if (cause.name !== "TypeError") throw cause;
-    throw new Error(options.method === "POST" ? `The site cannot be reached. ${MAY_BE_DONE}` : "the site cannot be reached; try again", { cause });
+    throw new Error(changes ? `The site cannot be reached. ${MAY_BE_DONE}` : `the site cannot be reached${TRY_AGAIN}`, { cause });
   });
   const isSentToSignIn = response.redirected && new URL(response.url).pathname === sitePath("sign-in/");
-  if (isProxysSignIn(response) || isSentToSignIn || response.status === 401) throw new Error("you are signed out; reload the page to sign in");
+  if (isProxysSignIn(response) || isSentToSignIn || response.status === 401) throw new Error(SIGNED_OUT);
   return response;
 }
 

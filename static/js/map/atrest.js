@@ -30,9 +30,10 @@ export function hasNothingToGain(content) {
 }
 
 /** What there is to say of the clusters, before the traffic; "" if nothing. */
-function clustersCaption({ now, drained = [], down = [] }) {
+function clustersCaption({ now, meanwhile, drained = [], down = [] }) {
   if (now.change && !now.change.is_over) return now.change.text;
   if (now.adding) return `A cluster is being added: ${now.adding}.`;
+  if (meanwhile) return meanwhile;
   const missed = down.filter((cluster) => !drained.includes(cluster));
   if (missed.length === 1) return `Cluster ${missed[0]} has no majority, so its accounts can neither pay nor be paid.`;
   if (missed.length > 1)

@@ -42,7 +42,7 @@ export class MapView {
     attribute(this.root, "data-layout", scene.layout);
     const isWhole = picture.dots.length === picture.accounts;
     const sizes = isWhole ? picture.clusters.map((cluster) => owners.reduce((sum, owner) => sum + (owner === cluster), 0)) : scene.sizes;
-    if (this.names.children.length !== picture.clusters.length) {
+    if ([...this.names.children].map(({ dataset }) => dataset.cluster).join() !== picture.clusters.join()) {
       this.names.replaceChildren(...picture.clusters.map((cluster) => make("p", { "data-cluster": cluster, "data-hue": hueOf(cluster) }, make("strong", {}, this.nameOf(cluster)), " ", make("span"))));
     }
     [...this.names.children].forEach((name, index) => {

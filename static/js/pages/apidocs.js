@@ -2,6 +2,7 @@
 
 import { attribute, find, findAll, show, text } from "../base/dom.js";
 import { parseJson } from "../base/json.js";
+import { ask } from "../base/rest.js";
 import { sitePath } from "../base/site.js";
 
 const SHOWN_BYTES_MAX = 200_000;
@@ -93,7 +94,7 @@ async function send(form) {
   showTransfer(request, "Sent.");
   for (const part of [body, link, details]) show(part, false);
   try {
-    const response = await fetch(request.url, { ...request, headers: { ...request.headers, "X-CSRFToken": form.elements.csrfmiddlewaretoken.value } });
+    const response = await ask(request.url, { ...request, headers: { ...request.headers, "X-CSRFToken": form.elements.csrfmiddlewaretoken.value } });
     const blob = await response.blob();
     text(body, await wordsOf(blob));
     text(headers, [...response.headers].map((header) => header.join(": ")).join("\n"));
@@ -111,7 +112,7 @@ async function send(form) {
     for (const part of [link, details]) show(part, true);
   } catch (error) {
     say("No answer", "tag-bad");
-    text(body, `${error.message}. The request may have been carried out.`);
+    text(body, error.message);
   }
   show(body, true);
   status.scrollIntoView({ block: "nearest" });

@@ -4,6 +4,7 @@
  */
 
 import { find, show, text } from "../base/dom.js";
+import { SIGNED_OUT } from "../base/rest.js";
 import { sitePath } from "../base/site.js";
 
 /** Upload a file. Resolves with the site's JSON response. */
@@ -19,9 +20,10 @@ function uploadFile(form, file, onProgress) {
     request.upload.addEventListener("progress", (event) => onProgress(event.loaded / Math.max(1, event.total)));
     request.addEventListener("load", () => {
       if (request.status === 200 && request.response) resolve(request.response);
+      else if (request.status === 200) reject(new Error(SIGNED_OUT)); // it was redirected to a sign-in page
       else reject(new Error(request.response?.detail ?? `the site answered ${request.status}`));
     });
-    request.addEventListener("error", () => reject(new Error("the site cannot be reached")));
+    request.addEventListener("error", () => reject(new Error("the site cannot be reached; try again")));
     request.send(file);
   });
 }

@@ -31,7 +31,10 @@ function startCharts(live, onTheme) {
     show(charts.course.root.parentElement, course.length > 0);
     charts.course.show(courseRows(course));
   }
-  const showError = (error) => text(find("[role=alert]", root), error.message);
+  function showError(error) {
+    drawnRun = null;
+    text(find("[role=alert]", root), `The charts are not up to date: ${error.message}.`);
+  }
   live.addEventListener("step", () => show(root, live.content.run.progress.total > 0));
   new IntersectionObserver((entries) => {
     isInSight = entries.at(-1).isIntersecting;

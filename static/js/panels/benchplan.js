@@ -47,7 +47,7 @@ function start(form) {
     const isNewFile = changedField === fileField;
     const noticeTimer = setTimeout(() => show(readingNotice, true), NOTICE_DELAY_MS);
     try {
-      const response = await ask(form.action, { method: "POST", body: previewData(form, isNewFile), headers: { "HX-Request": "true" } });
+      const response = await ask(form.action, { method: "POST", changes: false, body: previewData(form, isNewFile), headers: { "HX-Request": "true" } });
       if (!response.ok) throw await errorOf(response);
       const page = new DOMParser().parseFromString(await response.text(), "text/html");
       if (requestNumber !== latestRequest) return;

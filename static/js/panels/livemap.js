@@ -36,7 +36,7 @@ const showsPresent = (run, state) => state === "move" || (state === "traffic" &&
 const stepOf = (run) => `${run?.step} ${run?.status} ${run?.state}`;
 
 export class LiveMap extends EventTarget {
-  /** A form is "idle", or "sending", or has "begun" a redistribution, whose `key` the next poll turns to. */
+  /** A form is "idle", "sending", "awaited", or has "begun" a redistribution, whose `key` the next poll turns to. */
   #form = { is: "idle" };
   /** What the address or a form has asked to see first: a `state`, an `account`, or that it `plays`. */
   #wanted;
@@ -261,7 +261,8 @@ export class LiveMap extends EventTarget {
 
   /** The traffic and figures of the present say nothing about an earlier moment. */
   #shownContent() {
-    const { store, content } = this;
+    const { store } = this;
+    const content = { ...this.content, meanwhile: this.#form.meanwhile };
     if (!store.held) {
       this.heldPicture = null;
       return this.#isOffline && !isOver(content.run) ? { ...content, offlineCaption: OFFLINE_CAPTION } : content;
@@ -340,7 +341,7 @@ export class LiveMap extends EventTarget {
     this.finder.update();
     const showsBank = !this.isPlanPage && this.#isAtHome() && (!content.run || isOver(content.run));
     const canSteer = showsBank && !store.held && !this.#isOffline && this.#form.is !== "sending";
-    this.clusterControls.update(map.view.picture, canSteer ? this.#now : null);
+    this.clusterControls.update(map.view.picture, this.#now, canSteer);
     this.#markTime();
   }
 
@@ -402,11 +403,12 @@ export class LiveMap extends EventTarget {
     const { target: form, submitter } = event;
     form.closest("[popover]")?.hidePopover();
     if (!form.closest(".map-card")) this.#focusMap();
-    // The polls report on a form that takes long.
-    if (form.dataset.steers !== "slowly") this.#form = { is: "sending" };
+    const { steers, meanwhile = "The site is working on it…" } = form.dataset;
+    // The polls report on a form that takes long, and until they do, the caption is `meanwhile`.
+    this.#form = steers === "slowly" ? { is: "awaited", meanwhile } : { is: "sending" };
     attribute(find("#map-commands"), "data-under-way", "");
     this.#showControls();
-    this.map.player.say(form.dataset.meanwhile ?? "The site is working on it…");
+    this.map.player.say(meanwhile);
     const key = await this.#send(form, submitter?.getAttribute("formaction") ?? form.action);
     this.#form = key ? { is: "begun", key } : { is: "idle" };
     if (key) {

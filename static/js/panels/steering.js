@@ -127,9 +127,12 @@ export class ClusterControls {
     menu.focus({ preventScroll: true });
   }
 
-  /** @param {object | null} now the body of /api/map/now/; null while the map shows something else */
-  update(picture, now) {
-    const isIdle = Boolean(now) && !now.redistribution && !now.adding;
+  /** @param {object | null} now the body of /api/map/now/; null before the first */
+  update(picture, now, canSteer) {
+    // The picture of a redistribution may have a cluster that has retired since, and so has no menu.
+    for (const name of now ? findAll(".map-names [data-cluster]", picture.root) : [])
+      find("button", name).disabled = !now.clusters.includes(Number(name.dataset.cluster));
+    const isIdle = canSteer && Boolean(now) && !now.redistribution && !now.adding;
     attribute(picture.root, "data-idle", isIdle && "");
     const needy = isIdle ? clustersToFill(now).filter((cluster) => picture.layout?.lands.has(cluster)) : [];
     if (needy.join() !== this.needy?.join()) {

@@ -1,6 +1,7 @@
 /** Feeds the store of a live page from the websocket. The page of a recording does not load this. */
 
 import { isEnteringSince } from "../base/dom.js";
+import { isPassing } from "../base/rest.js";
 import { Live, STALE_MS } from "../feed/live.js";
 import { numberParam } from "../feed/playback.js";
 import { startAnnouncements } from "./announce.js";
@@ -12,6 +13,7 @@ import { Past, progressOf } from "../feed/past.js";
 import { Recorded } from "../feed/recorded.js";
 
 const BADGE_UPDATE_MS = 200;
+const RETRY_MS = 2_000;
 
 /** A bank loses clusters without an heir only when it starts over as a new one. */
 function hasLostClusters(before, now) {
@@ -33,6 +35,9 @@ async function openLiveRecording(store, playback, run) {
     playback.marks.add(await recorded.marks(Math.max(recorded.start, store.head.ts - RANGE_US)));
   } catch (error) {
     console.info(`the recording of this run cannot be read: ${error.message}`);
+    if (!isPassing(error)) return;
+    await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
+    if (store.head.run === run) await openLiveRecording(store, playback, run);
   }
 }
 

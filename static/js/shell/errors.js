@@ -25,21 +25,25 @@ export function startErrors() {
   };
   document.addEventListener("click", onAction, { capture: true });
   document.addEventListener("input", ({ target }) => target.form && dropErrors(), { capture: true });
-  /** The error of an update in the background. It goes when one succeeds. */
-  let failedUpdate = null;
+  /** The error of an update in the background, and the element that it was for. It goes when that is updated. */
+  let failedUpdate = {};
   const report = (event, cause, effect) => {
     if (isFromUser(event)) toast(`${cause} ${effect}`, "bad");
-    else if (!failedUpdate?.isConnected) failedUpdate = toast(`${cause} This page may be out of date.`, "bad");
+    else if (!failedUpdate.remark?.isConnected) {
+      const remark = toast(`${cause} This page may be out of date. Reload it if this message stays.`, "bad");
+      failedUpdate = { remark, source: event.detail.ctx.sourceElement };
+    }
   };
   document.addEventListener("htmx:after:request", (event) => {
-    const { response, text, hx } = event.detail.ctx;
+    const { response, text, hx, sourceElement } = event.detail.ctx;
     const effect = response.status < 500 ? "Nothing was changed by this click." : adviceAfter(event);
     if (isProxysSignIn(response.raw)) {
       // A live page has a notice for it.
       if (isFromUser(event) || !document.body.dataset.live)
         toast("You are signed out. Reload the page to sign in.", "bad");
-    } else if (!isErrorStatus(response.status)) failedUpdate?.remove();
-    else if (!hx.redirect) report(event, causeIn(response, text), effect);
+    } else if (isErrorStatus(response.status)) {
+      if (!hx.redirect) report(event, causeIn(response, text), effect);
+    } else if (sourceElement === failedUpdate.source) failedUpdate.remark.remove();
   });
   document.addEventListener("htmx:error", (event) => {
     if (isUnanswered(event)) report(event, "The site cannot be reached.", adviceAfter(event));
