@@ -23,8 +23,9 @@ from bankweb.benchmarks.wording import setting
 from bankweb.identity.action_log import actor_of
 from bankweb.orchestration.bank import topology
 from bankweb.rest import bodies
-from bankweb.rest.bodies import members, read_body
+from bankweb.rest.bodies import members
 from bankweb.rest.cursors import CURSOR, LIMIT, newest_rows
+from bankweb.rest.parsers import read_json
 from bankweb.rest.problems import Problem, brief, invalid
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView, attachment
@@ -318,16 +319,10 @@ class BenchmarkList(BankView):
         On the live bank, it can push all earlier transfers out of the history within minutes.
         The benchmark waits in a queue; poll its URL for its progress.
         """
-        try:
-            body = members(read_body(request, BenchmarkRequest))
-        except Problem as problem:
-            # The engine ``command:…`` would run an arbitrary program, so only the command line allows it.
-            # The schema reports it as an unknown engine. Give the real reason instead.
-            if problem.field == "engine" and f"'{COMMAND}" in problem.detail:
-                raise invalid("engine", COMMAND_LINE_ONLY) from problem
-            if problem.field == "placement" and any(f"'{prefix}" in problem.detail for prefix in USERS):
-                raise invalid("placement", "your own program runs only from the command line") from problem
-            raise
+        given = read_json(request)
+        if isinstance(given, dict):
+            _refuse_programs(given)
+        body = members(bodies.checked(given, BenchmarkRequest))
         row, cautions = await queue_with_cautions(body, actor_of(request))
         benchmark = summary(row)
         benchmark.warning = cautions.warning or msgspec.UNSET
@@ -335,6 +330,14 @@ class BenchmarkList(BankView):
         if body.get("workload") is not None:
             benchmark.ignored = (await asyncio.to_thread(parse_workload, body["workload"])).ignored
         return benchmark
+
+
+def _refuse_programs(body: dict[str, Any]) -> None:
+    """Say why only the command line may name a program to run. The schema would just call it unknown."""
+    if str(body.get("engine")).startswith(COMMAND):
+        raise invalid("engine", COMMAND_LINE_ONLY)
+    if str(body.get("placement")).startswith(USERS):
+        raise invalid("placement", "your own program runs only from the command line")
 
 
 class BenchmarkDetail(BankView):

@@ -249,7 +249,7 @@ async def _uploaded_file(request: HttpRequest, form: BenchmarkForm) -> File | No
 
 def _add_error(form: BenchmarkForm, problem: Problem) -> None:
     field = problem.field if problem.field in form.fields else None
-    form.add_error(field, with_field_names(problem.detail.removeprefix(f"{field}: ")))
+    form.add_error(field, with_field_names(problem.cause if field else problem.detail))
 
 
 async def _start_runs(request: HttpRequest, form: BenchmarkForm, file: File | None) -> HttpResponse:

@@ -293,8 +293,7 @@ class ReportForm(forms.Form):
             if upload is not None:
                 parameters |= await reports.store_upload(upload.read(), upload.name)
         except Problem as problem:
-            # The message starts with the REST API's name for the file, which this form does not use.
-            self.add_error("file", problem.detail.removeprefix("content: "))
+            self.add_error("file", problem.cause)
             return None
         run = await requests.queue(REPORT, parameters, actor)
         return int(run.pk)

@@ -63,7 +63,7 @@ async def upload(request: HttpRequest) -> HttpResponse:
         try:
             row = await _draft(request, form.cleaned_data["key"], name, data, Choice())
         except Problem as problem:
-            form.add_error("file", f"{name}: {problem.detail.removeprefix('file: ')}")
+            form.add_error("file", f"{name}: {problem.cause}")
         except store.StoreError as error:
             form.add_error("file", f"{name}: {error}")
         else:

@@ -371,8 +371,7 @@ def _problem_for(error: ClientError) -> Problem:
         case UnknownAccountError():
             return Problem("not_found", str(error), "account")
         case ReadError():
-            detail = str(error).partition("; read again")[0]
-            return Problem("refused", detail, extra={"reason": error.values.reason or "unavailable"})
+            return Problem("refused", error.cause, extra={"reason": error.values.reason or "unavailable"})
         case HistoryError():
             return Problem(_HISTORY_CODES[error.reason], str(error), extra={"reason": error.reason})
     return Problem("unavailable", str(error))

@@ -123,6 +123,9 @@ class Problem(Exception):
         field: the name of the invalid field, or "".
         headers: headers to add to the response.
         extra: further members of the document.
+
+    Attributes:
+        cause: ``detail`` without the field's name and the advice, for a form or a caller that has its own.
     """
 
     def __init__(
@@ -135,7 +138,7 @@ class Problem(Exception):
     ) -> None:
         super().__init__(detail)
         self.code = code
-        self.detail = encodable(detail)
+        self.detail = self.cause = encodable(detail)
         self.field = field
         self.headers = headers or {}
         self.extra: Extra = extra or {}
@@ -167,8 +170,17 @@ class Unanswered(Problem):
         super().__init__("unavailable", detail)
 
 
-def invalid(field: str, detail: str) -> Problem:
-    return Problem("invalid", f"{field}: {detail}", field)
+def invalid(field: str, cause: str, extra: Extra | None = None) -> Problem:
+    problem = Problem("invalid", f"{field}: {cause}", field, extra=extra)
+    problem.cause = encodable(cause)
+    return problem
+
+
+def unsent(code: str, cause: str, advice: str, extra: Extra | None = None, field: str = "") -> Problem:
+    """The refusal of a payment. It speaks only of this try, since an earlier one may have paid."""
+    problem = Problem(code, f"{cause}; nothing was sent now, {advice}", field, extra=extra)
+    problem.cause = encodable(cause)
+    return problem
 
 
 def brief(value: Any) -> str:

@@ -12,7 +12,7 @@ import msgspec
 from django.conf import settings
 
 from bankweb.orchestration.bank import topology
-from bankweb.rest.problems import Extra, Problem, invalid
+from bankweb.rest.problems import Extra, invalid
 from consensus import child
 from consensus.course.testset.banks import BankSize, bank_for
 from consensus.course.testset.errors import FaultError
@@ -144,7 +144,7 @@ async def read_sets(data: bytes) -> list[TestSet]:
         sets = await parse_in_background(data)
     except FaultError as error:
         position: Extra = {"line": error.line, "column": error.column}
-        raise Problem("invalid", f"content: {error}", "content", extra=position) from error
+        raise invalid("content", str(error), position) from error
     if not sets:
         raise invalid("content", "the file contains no test set")
     return sets

@@ -43,10 +43,8 @@ class UploadForm(forms.Form):
         try:
             return await runs().add(upload.name[:200], upload.read(), Sizes(**values), on_show=on_live_bank)
         except Problem as problem:
-            # The detail has the form "field: cause", with the field names of the REST API.
-            api_field, _, cause = problem.detail.partition(": ")
-            form_field = "file" if api_field == "content" else api_field
-            self.add_error(form_field if form_field in self.fields else None, cause or problem.detail)
+            field = "file" if problem.field == "content" else problem.field
+            self.add_error(field if field in self.fields else None, problem.cause)
             return None
 
 

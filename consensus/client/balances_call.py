@@ -59,7 +59,7 @@ async def read_balances(
             count = start if failure is not None else start + portion
             detail = f"only {count:,} of {len(account_ids):,} accounts were read in {timeout_s:g} s"
             values = ReadValues("refused", "no_answer", 0, 0, {}, 0, timeout_s * 1e3, detail)
-            raise ReadError(f"{detail}; pass a longer deadline_s, or none", values)
+            raise ReadError(detail, values, "pass a longer deadline_s, or none")
 
 
 async def _read_into(

@@ -133,7 +133,7 @@ def read_error(values: ReadValues) -> ClientError:
     reason = values.reason or ""
     if reason == WRONG_SECRET:
         return SecretError(values.detail)
-    return ReadError(f"{_refusal_text(values)}; read again{_retry_hint(reason)}", values)
+    return ReadError(_refusal_text(values), values, f"read again{_retry_hint(reason)}")
 
 
 def _refusal_text(result: TxResult | ReadValues) -> str:

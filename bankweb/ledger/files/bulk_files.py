@@ -4,7 +4,7 @@ import msgspec
 
 from bankweb.ledger import schemas
 from bankweb.ledger.files.bulks import File, Transfers
-from bankweb.rest.problems import Problem
+from bankweb.rest.problems import Problem, invalid
 from consensus.client.loaded_files import checked_rows, digest
 from consensus.files import paid_sheet, payable, transfer_table
 from consensus.files.transfer_table import TableError
@@ -37,5 +37,5 @@ def read(data: bytes, choice: payable.Choice, *, has_preview: bool) -> tuple[Tra
         return Transfers(*checked_rows(whole, decision.rows, table.lines)), file
     except TableError as error:
         if error.line is None:
-            raise Problem("invalid", f"file: {error}", "file") from error
+            raise invalid("file", str(error)) from error
         raise Problem("invalid", str(error), "file", extra={"line": error.line}) from error

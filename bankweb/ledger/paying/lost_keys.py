@@ -28,7 +28,7 @@ from bankweb.ledger.paying import scope
 from bankweb.ledger.storage import stored_sessions
 from bankweb.ledger.storage.stored_sessions import Numbers
 from bankweb.orchestration.bank import topology
-from bankweb.rest.problems import Problem
+from bankweb.rest.problems import Problem, unsent
 from bankweb.rest.retry import NO
 from bankweb.runs.jobs import Jobs
 from bankweb.store import read, writer
@@ -44,7 +44,7 @@ LOOK_WAIT_S: Final = 1.0
 """When the site asks all clusters for their sessions, it waits this long for one that does not answer."""
 ASK_AGAIN_S: Final = 0.1
 REMEDY: Final = (
-    "Put a newer database in place, or let an admin accept the loss on the page /lost-keys/ or with "
+    "put a newer database in place, or let an admin accept the loss on the page /lost-keys/ or with "
     "POST /api/lost-keys/accept/"
 )
 
@@ -225,7 +225,7 @@ class Watch:
         if lost and not self.lost:
             _log.error(
                 "The bank knows of payments that the site's database lacks, so a repeated key or file could "
-                "pay twice. New keys and files are refused. %s.",
+                "pay twice. New keys and files are refused; %s.",
                 REMEDY,
             )
         elif self.lost and not lost:
@@ -252,8 +252,8 @@ def _database_errors_as_problems() -> Iterator[None]:
     try:
         yield
     except DatabaseError as error:
-        detail = f"the site's database failed: {describe_database_error(error)}; nothing was sent now"
-        raise Problem("unavailable", f"{detail}, send it again unchanged") from error
+        cause = f"the site's database failed: {describe_database_error(error)}"
+        raise unsent("unavailable", cause, "send it again unchanged") from error
 
 
 def _owners(payers: Iterable[AccountId]) -> set[ClusterId]:
@@ -269,16 +269,13 @@ def _accept(requests: list[tuple[Numbers, str]]) -> list[None]:
 
 
 def problem() -> Problem:
-    detail = (
-        "the site's database has lost keys, so it cannot tell whether this was paid before; nothing was sent "
-        f"now. {REMEDY}"
-    )
-    return Problem("conflict", detail, "Idempotency-Key", extra={"reason": KEYS_LOST, "retry": NO})
+    cause = "the site's database has lost keys, so it cannot tell whether this was paid before"
+    return unsent("conflict", cause, REMEDY, {"reason": KEYS_LOST, "retry": NO}, "Idempotency-Key")
 
 
 def silent_problem() -> Problem:
-    detail = "the cluster of a paying account does not answer; nothing was done, send it again"
-    return Problem("unavailable", detail, extra={"reason": "unavailable"})
+    cause = "the cluster of a paying account does not answer"
+    return unsent("unavailable", cause, "send it again", {"reason": "unavailable"})
 
 
 async def refusal_of_files() -> Problem | None:
@@ -299,7 +296,7 @@ async def hindrance(session: SessionId, payer: AccountId, wait_s: float) -> tupl
             await watch().refuse_if_lost()
             await watch().require_clear(session, (payer,), wait_s)
     except Problem as refusal:
-        return refusal.extra.get("reason", "unavailable"), refusal.detail.partition("; nothing was")[0]
+        return refusal.extra.get("reason", "unavailable"), refusal.cause
     return None
 
 

@@ -15,7 +15,7 @@ from bankweb.identity.request_keys import USER_MARK
 from bankweb.ledger.models import Database, FormerOwner
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import connections
-from bankweb.rest.problems import Extra, Problem
+from bankweb.rest.problems import Extra, Problem, unsent
 from bankweb.rest.retry import NO
 from bankweb.store import read, writer
 from consensus.client.rest import scope_in
@@ -87,10 +87,11 @@ async def refusal_of_new_keys() -> Problem | None:
     ):
         return None
     if is_first is None:
-        detail = "no node has reported to this site yet; nothing was done, send it again"
-        return Problem("unavailable", detail, extra={"reason": "unavailable"})
-    detail = (
+        cause = "no node has reported to this site yet"
+        return unsent("unavailable", cause, "send it again", {"reason": "unavailable"})
+    cause = (
         f"this site does not share the database of the bank's first site, {_first_site()}, so it cannot tell "
-        "whether that site has paid this already; nothing was done, pay through that site"
+        "whether that site has paid this already"
     )
-    return Problem("conflict", detail, "Idempotency-Key", extra={"reason": OTHER_SITE, "retry": NO})
+    extra: Extra = {"reason": OTHER_SITE, "retry": NO}
+    return unsent("conflict", cause, "pay through that site", extra, "Idempotency-Key")

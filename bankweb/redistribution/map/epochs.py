@@ -131,7 +131,7 @@ async def begin(request: HttpRequest) -> HttpResponse:
         row = await begin_epochs(file.read(), file.name, actor_of(request), clusters=len(topology().clusters))
     except Problem as problem:
         advice = " The form under Benchmarks lets you choose the columns." * ("columns" in problem.extra)
-        messages.error(request, f"{file.name}: {problem.detail.removeprefix('replay: ')}.{advice}")
+        messages.error(request, f"{file.name}: {problem.cause}.{advice}")
         return redirect("shards")
     return redirect("shards-epochs", row.pk)
 

@@ -100,10 +100,7 @@ class SiteRecord:
 def _detail_of(reply: Reply) -> str:
     if not isinstance(reply, Answer):
         return str(reply)
-    # That ending is about one try, and an earlier one may have paid.
-    return str(reply.body.get("detail") or f"the answer was {reply.status}").partition("; nothing was done")[
-        0
-    ]
+    return str(reply.body.get("detail") or f"the answer was {reply.status}")
 
 
 def _alike(status: str, rows: list[int], reason: str, detail: str) -> BulkResult:
