@@ -14,7 +14,7 @@ from bankweb.benchmarks.service import benchmarks
 from bankweb.identity.action_log import actor_of
 from bankweb.identity.roles import is_admin
 from bankweb.observatory.context import place_of
-from bankweb.orchestration.bank import topology
+from bankweb.orchestration.bank import no_cluster, topology
 from bankweb.redistribution import records, schemas
 from bankweb.redistribution.drains import drains
 from bankweb.redistribution.forms import PlanForm, TraceForm, TriggerForm, UploadForm
@@ -322,6 +322,8 @@ async def _account_context(row: Redistribution, account_text: str) -> dict[str, 
         explanation = await explain_move(row, account)
         took_us = 1_000 * (explanation.took_ms or 0)
         halfway_us = round((explanation.began_us or 0) + took_us / 2)
+        if explanation.target not in topology().cluster_by_id:
+            context["retired_target"] = no_cluster(explanation.target)
         return {**context, "why": explanation, "halfway_us": halfway_us}
     except Problem as problem:
         return {**context, "why_error": problem.detail}

@@ -119,7 +119,7 @@ def test_file_of_transfers_shows_its_statuses(visit: Visit, tmp_path: Path, axe:
     file.write_text("from,to,amount\n851,3851,1\n852,853,1000000\n")
     page = visit().open_live_page("/transactions/")
     preview(page, file)
-    expect(page.locator(".answer dd")).to_have_text(["1", "2", "2", "2"])
+    expect(page.locator(".answer dd")).to_have_text(["1", "1 of 2"])
     expect(page.locator(".bulk-payers > [data-kind=bad]")).to_have_text(
         re.compile("852.*has only", re.DOTALL)
     )

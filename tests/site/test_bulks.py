@@ -525,12 +525,12 @@ async def test_a_preview_counts_transfers_and_excepts_the_rows_that_it_left_out(
 async def test_a_previews_total_leaves_out_the_rows_that_will_fail(clerk: Clerk):
     page = await clerk.read(await clerk.preview("1,2,7\n1,99999,100\n3,4,11\n2,5,17\n"))
     assert re.findall(r"<dd>\s*(\d+)", page)[0] == "24", "account 2 can pay 17 with the 7 that it gets"
-    assert re.findall(r"Line (\d) is left out", page) == ["2", "3"]
+    assert re.findall(r"Line (\d) will not be paid", page) == ["2", "3"]
 
 
 async def test_a_preview_names_the_rows_that_will_fail_in_their_order(clerk: Clerk):
     page = await clerk.read(await clerk.preview("1,2,3\n3,4,30\n5,99999,1\n"))
-    assert re.findall(r"Line (\d) is left out", page) == ["2", "3"]
+    assert re.findall(r"Line (\d) will not be paid", page) == ["2", "3"]
     assert "may fail" not in page
 
 

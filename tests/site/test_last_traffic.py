@@ -288,6 +288,19 @@ async def test_after_moves_that_were_fitted_to_the_last_traffic_the_headline_is_
     assert (await now(site))["headline"]["expected_pct"] == pytest.approx(50, abs=4)
 
 
+@pytest.mark.parametrize("has_newer_traffic", [False, True])
+async def test_a_drain_into_an_empty_cluster_changes_no_share(site, bank_nodes, has_newer_traffic):
+    record(at_random(1_500, seed=1), ago_s=30)
+    await bank_nodes.run("clusters/3/drain")
+    await bank_nodes.post("clusters/3/rejoin")
+    if has_newer_traffic:
+        record(at_random(500, seed=2), ago_s=0.001)
+    before = (await now(site))["headline"]
+    run = await bank_nodes.run("clusters/1/drain", {"into": 3})
+    assert run["before"]["cross_shard_pct"] == run["predicted"]["cross_shard_pct"]
+    assert (await now(site))["headline"].get("expected_pct") == before.get("expected_pct")
+
+
 async def test_transfers_after_a_plan_replace_its_prediction_and_those_that_it_has_seen(
     site, bank_nodes, monkeypatch
 ):

@@ -98,7 +98,7 @@ class _Planner:
         row.digest = hashlib.sha256(table[:, :3].tobytes()).hexdigest()[:16]
         row.before = _figures(sample, current, self._was_open)
         row.predicted = _figures(sample, target, self._is_open)
-        if row.purpose != MOVE and sample.count > FEW_MAX:
+        if self._is_chosen_for_traffic() and sample.count > FEW_MAX:
             before_pct, after_pct = self._trial(sample)
             if expected_pct is not None:
                 has_groups = bool(picture.groups.max() >= 0)
@@ -119,6 +119,12 @@ class _Planner:
             }
         )
         return moves
+
+    def _is_chosen_for_traffic(self) -> bool:
+        """A move by hand is not. Nor is a drain into an empty cluster, as in a resize: it changes no cut."""
+        if into := self._row.options.get("into"):
+            return self._placement.block_of[into] in self._placement.blocks
+        return bool(self._row.purpose != MOVE)
 
     def _place(self, sample: Sample, groups: Ints) -> Ids:
         if into := self._row.options.get("into"):

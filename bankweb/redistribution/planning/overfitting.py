@@ -53,6 +53,8 @@ def expected_pct(share_pct: float, ended_ms: float, moved: list[tuple[Redistribu
         moved: redistributions, newest first, and how many accounts each has moved.
     """
     undone: Counter[str] = Counter()
+    # A drain into an empty cluster has changed no share.
+    moved = [(row, count) for row, count in moved if "into" not in row.options or fitted_until_ms(row)]
     for age, (row, count) in enumerate(moved):
         standing = count - undone[row.key]
         undone[row.undoes] += standing
