@@ -1,6 +1,7 @@
 """Read-only views of a replica as JSON-like data, for operator commands and the site's pages."""
 
 from array import array
+from functools import cache
 from itertools import islice
 from typing import Any, Final
 
@@ -12,10 +13,9 @@ from consensus.core.bank.state import BankState
 from consensus.core.replica.replica import Replica
 from consensus.core.scheduler.requests import TurnRequest
 from consensus.protocol.codec import CHUNK_BYTES, CodecError, decode_batch
-from consensus.protocol.messages import bulk, entries, migration, txn
+from consensus.protocol.messages import bulk, entries
 from consensus.protocol.messages.migration import Step
 from consensus.protocol.messages.packed import Pairs
-from consensus.protocol.topology import Cluster, Node
 from consensus.protocol.types import AccountId, Slot, TxId, parse_tx_id
 
 # Limits on the number of accounts, log slots, outcomes and rows of the shard map in one answer.
@@ -385,98 +385,29 @@ def shard_map(replica: Replica, after: int, limit: int, since: tuple[int, int] =
 
 # --- log entries, as the REST API and the shell show them -----------------------------------
 
-KINDS: Final[dict[type[Struct], tuple[str, tuple[str, ...]]]] = {
-    entries.OpenSession: ("OpenSession", ("session",)),
-    entries.Transact: ("Transact", ("session", "settled_below", "items")),
-    entries.ZeroTransact: ("ZeroTransact", ("session", "settled_below", "items")),
-    entries.Abort: ("Abort", ("session", "number", "reason", "payer")),
-    entries.NewView: ("NewView", ("ballot", "watermark", "slots", "checkpoint")),
-    entries.EvictSessions: ("EvictSessions", ("sessions",)),
-    entries.Resolve: ("Resolve", ("session", "numbers", "payers")),
-    entries.CrossPrepare: ("CrossPrepare", ("session", "settled_below", "items")),
-    entries.ZeroPrepare: ("ZeroPrepare", ("session", "settled_below", "items")),
-    entries.Convoy: ("Convoy", ("session", "settled_below", "items", "members", "shapes")),
-    entries.MixedConvoy: ("MixedConvoy", ("session", "settled_below", "items", "members", "shapes")),
-    entries.PlainConvoy: ("PlainConvoy", ("session", "settled_below", "items", "members", "shapes")),
-    entries.PartPrepare: ("PartPrepare", ("coordinator", "finished_below", "rows")),
-    entries.Decide: ("Decide", ("rows",)),
-    entries.PartDecide: ("PartDecide", ("coordinator", "finished_below", "rows")),
-    entries.Finish: ("Finish", ("rows",)),
-    entries.Audit: ("Audit", ("number",)),
-    entries.Enrol: ("Enrol", ("cluster",)),
-    entries.BeginOpenings: ("BeginOpenings", ()),
-    entries.OpenAccounts: ("OpenAccounts", ("session", "settled_below", "number", "count")),
-    entries.MovePrepare: ("MovePrepare", ("plan", "part", "destination", "accounts")),
-    entries.MoveReserve: ("MoveReserve", ("source", "number", "below")),
-    entries.MoveInstall: ("MoveInstall", ("source", "number", "accounts", "sessions")),
-    entries.MoveInstallBirths: ("MoveInstallBirths", ("source", "number", "accounts", "sessions", "births")),
-    entries.MoveInstallUsed: ("MoveInstallUsed", ("source", "number", "accounts", "sessions")),
-    entries.MoveInstallOpen: ("MoveInstallOpen", ("source", "number", "accounts", "sessions")),
-    entries.MoveFlip: ("MoveFlip", ("number",)),
-    entries.MoveActivate: ("MoveActivate", ("source", "number", "below")),
-    entries.MoveRollback: ("MoveRollback", ("number",)),
-    entries.MoveDrop: ("MoveDrop", ("source", "number", "below")),
-    entries.MoveFinish: ("MoveFinish", ("numbers",)),
-    entries.LastPrepare: ("LastPrepare", ("plan", "part", "destination", "accounts")),
-    entries.LastInstall: ("LastInstall", ("source", "number", "accounts", "sessions", "births", "forwards")),
-    entries.LastActivate: ("LastActivate", ("source", "number", "below", "bequest")),
-    bulk.Bulk: (
-        "Bulk",
-        ("session", "settled_below", "number", "to", "age_us", "senders", "receivers", "amounts"),
-    ),
-    bulk.PackedBulk: (
-        "PackedBulk",
-        (
-            "session",
-            "settled_below",
-            "number",
-            "age_us",
-            "clusters",
-            "homes",
-            "senders",
-            "receivers",
-            "amounts",
-        ),
-    ),
-    # Rows: the structs that are nested inside entries.
-    Cluster: (
-        "Cluster",
-        ("id", "nodes", "first_account", "last_account", "retired_into", "retired_in", "enrolled_by"),
-    ),
-    Node: ("Node", ("id", "host", "port", "listen", "tls", "life")),
-    entries.Item: ("Item", ("number", "legs", "conditions", "age_us")),
-    entries.ViewSlot: ("ViewSlot", ("slot", "accepted", "size_bytes")),
-    entries.CrossItem: ("CrossItem", ("number", "age_us", "legs", "homes", "conditions")),
-    entries.Member: ("Member", ("session", "number", "settled_below", "age_us")),
-    entries.DecideRow: ("DecideRow", ("session", "number", "status", "legs", "parts")),
-    txn.PrepareRow: ("PrepareRow", ("session", "number", "at", "age_us", "legs", "conditions")),
-    txn.DecisionRow: ("DecisionRow", ("session", "number", "at", "commit")),
-    txn.TxRow: ("TxRow", ("session", "number", "at")),
-    migration.Bequest: ("Bequest", ("clusters", "retired")),
-    migration.Retired: ("Retired", ("cluster", "heir", "last_slot", "origin")),
-    migration.MovedAccount: ("MovedAccount", ("id", "balance", "version", "epoch")),
-    migration.MovedSession: ("MovedSession", ("id", "settled_below", "outcomes")),
+_PRINTED_AS: Final = {"began_us": "age_us", "attempt_slot": "at", "states": "legs"}
+"""The attributes that are printed under another name, on which programs rely."""
+_BULK_HEAD: Final = ("session", "settled_below", "number")
+_BULK_COLUMNS: Final = ("senders", "receivers", "amounts")
+_BULK_ATTRIBUTES: Final[dict[type[Struct], tuple[str, ...]]] = {
+    bulk.Bulk: (*_BULK_HEAD, "to", "began_us", *_BULK_COLUMNS),
+    bulk.PackedBulk: (*_BULK_HEAD, "began_us", "clusters", "homes", *_BULK_COLUMNS),
 }
-"""For each class of entry or row: its printed name, and its printed field names in declaration order.
-
-Programs rely on these names, so renaming a class or an attribute must not change them.
-"""
+"""A bulk's transfers are printed unpacked."""
 
 
 def document(entry: Struct) -> dict[str, Any]:
-    kind, _ = KINDS[type(entry)]
-    return {"kind": kind, **_printed_fields(entry)}
+    return {"kind": type(entry).__name__, **_printed_fields(entry)}
+
+
+@cache
+def printed_names(kind: type[Struct]) -> dict[str, str]:
+    """The attributes that are printed of an entry, or of a row inside one, by their printed names."""
+    return {_PRINTED_AS.get(name, name): name for name in _BULK_ATTRIBUTES.get(kind, kind.__struct_fields__)}
 
 
 def _printed_fields(struct: Struct) -> dict[str, Any]:
-    _, printed_names = KINDS[type(struct)]
-    attributes = struct.__struct_fields__
-    if isinstance(struct, bulk.AnyBulk):  # its columns are printed unpacked
-        attributes = tuple("began_us" if name == "age_us" else name for name in printed_names)
-    return {
-        printed_name: _to_json_value(getattr(struct, attribute))
-        for printed_name, attribute in zip(printed_names, attributes, strict=True)
-    }
+    return {key: _to_json_value(getattr(struct, name)) for key, name in printed_names(type(struct)).items()}
 
 
 def _to_json_value(value: Any) -> Any:
