@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple
 from consensus.benchmark.floor import FloorOptions, FloorResult, run_floor
 from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.runner import run_bench
-from consensus.cli.bench import bulk_rows, conflict_rows, hub_rows, other_version
+from consensus.cli.bench import bulk_rows, hub_rows, other_version
 from consensus.cli.bench.harness import Figure, Group, Report
 from consensus.cli.common.command import UsageError
 from consensus.redistribution.plans import compile_first
@@ -125,7 +125,7 @@ async def against_floor(
             )
         if loads is LOADS:
             base = BenchOptions(duration_s=duration_s, warmup_s=WARMUP_S)
-            groups += [hub_rows.group(on_new_bank, base), conflict_rows.group(on_new_bank, base)]
+            groups += [hub_rows.group(each, on_new_bank, base) for each in hub_rows.COMPARISONS]
             groups += bulk_rows.groups(on_new_bank, base)
             if site:
                 groups.append(bulk_rows.rest_group(partial(topology_of, 3, 3, accounts, balance), duration_s))
