@@ -6,13 +6,10 @@ one cluster.
 
 Absolute figures can vary by a factor of two, depending on what else the machine is running. So measure the
 bank and the floor in turns on the same machine, and report the bank's throughput as a share of the floor's.
-
-``python -m consensus.benchmark.floor --clients N`` keeps N operations in flight and prints one JSON line.
+``bench --against-floor`` does that.
 """
 
-import argparse
 import asyncio
-import json
 import random
 import sys
 import tempfile
@@ -20,10 +17,9 @@ import time
 from typing import Any, Final
 
 import msgspec
-import uvloop
 from websockets.asyncio.client import connect
 
-from consensus.benchmark.floor_node import ACCOUNTS, M_READS, M_TRANSFERS, decode, encoder
+from consensus.benchmark.floor_node import ACCOUNTS, M_READS, M_TRANSFERS, Layout, decode, encoder
 from consensus.benchmark.generator import LoadError
 from consensus.supervisor.ports import free_ports
 
@@ -31,37 +27,19 @@ START_TIMEOUT_S: Final = 30.0
 
 
 class FloorOptions(msgspec.Struct, frozen=True):
-    """The load on the floor.
-
-    Attributes:
-        connections: the number of sockets that the clients share; 0 means one per group.
-        folder: where the logs are written (the disk that is measured); empty for a temporary folder.
-    """
-
-    clients: int = 50
-    connections: int = 0
-    duration_s: float = 4.0
-    warmup_s: float = 0.5
-    cross_pct: float = 0.0
-    read_pct: float = 0.0
-    clusters: int = 3
-    nodes: int = 3
-    no_sync: bool = False
-    folder: str = ""
-
-
-class FloorResult(msgspec.Struct, frozen=True):
-    """The throughput and latencies that were measured on the floor, with the load that was run.
-
-    ``cross`` and ``read`` are percentages of the operations. ``shape`` is the number of clusters and of nodes
-    in each, as in "3x3".
-    """
+    """The load on the floor. The clients share ``connections`` sockets; 0 means one per group."""
 
     clients: int
     connections: int
-    cross: float
-    read: float
-    shape: str
+    duration_s: float
+    warmup_s: float
+    cross_pct: float
+    read_pct: float
+    clusters: int
+    nodes: int
+
+
+class FloorResult(msgspec.Struct, frozen=True):
     tps: int
     p50_ms: float
     p99_ms: float
@@ -125,15 +103,12 @@ class _LoadConnection:
 async def _start_node(
     options: FloorOptions, node: int, ports: list[int], folder: str
 ) -> asyncio.subprocess.Process:
-    arguments = ["--node", str(node), "--clusters", str(options.clusters), "--nodes", str(options.nodes)]
-    arguments += ["--ports", ",".join(map(str, ports)), "--folder", folder, "--cross", str(options.cross_pct)]
-    if options.no_sync:
-        arguments.append("--no-sync")
+    layout = Layout(node, options.clusters, options.nodes, ports, folder, bool(options.cross_pct))
     return await asyncio.create_subprocess_exec(
         sys.executable,
         "-m",
         "consensus.benchmark.floor_node",
-        *arguments,
+        msgspec.json.encode(layout),
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.DEVNULL,
     )
@@ -153,7 +128,7 @@ async def run_floor(options: FloorOptions) -> FloorResult:
     if not 1 <= connections <= options.clients:
         raise LoadError(f"connections: {connections} sockets cannot share {options.clients} clients")
     ports = free_ports(node_count)
-    with tempfile.TemporaryDirectory(prefix="floor-", dir=options.folder or None) as folder:
+    with tempfile.TemporaryDirectory(prefix="floor-") as folder:
         processes: list[asyncio.subprocess.Process] = []
         try:
             # Append one by one, so that "finally" kills the earlier processes if a later one fails to start.
@@ -171,16 +146,7 @@ async def run_floor(options: FloorOptions) -> FloorResult:
         latencies_s[int(len(latencies_s) * quantile)] * 1e3 if latencies_s else 0.0
         for quantile in (0.5, 0.99)
     ]
-    return FloorResult(
-        clients=options.clients,
-        connections=connections,
-        cross=options.cross_pct,
-        read=options.read_pct,
-        shape=f"{options.clusters}x{options.nodes}",
-        tps=round(len(latencies_s) / options.duration_s),
-        p50_ms=round(p50_ms, 2),
-        p99_ms=round(p99_ms, 2),
-    )
+    return FloorResult(round(len(latencies_s) / options.duration_s), round(p50_ms, 2), round(p99_ms, 2))
 
 
 async def _measure_latencies(options: FloorOptions, connections: int, ports: list[int]) -> list[float]:
@@ -200,38 +166,3 @@ async def _measure_latencies(options: FloorOptions, connections: int, ports: lis
         )
     )
     return [latency for socket in sockets for latency in socket.latencies_s]
-
-
-def main() -> None:
-    parser = argparse.ArgumentParser(
-        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
-    )
-    parser.add_argument("--clients", type=int, default=50, help="operations in flight")
-    parser.add_argument("--connections", type=int, default=0, help="sockets; default one per group")
-    parser.add_argument("--seconds", type=float, default=4.0)
-    parser.add_argument("--warmup", type=float, default=0.5)
-    parser.add_argument("--cross", type=float, default=0.0, help="percent of transfers across groups")
-    parser.add_argument("--read", type=float, default=0.0, help="percent of reads")
-    parser.add_argument("--clusters", type=int, default=3)
-    parser.add_argument("--nodes", type=int, default=3)
-    parser.add_argument("--no-sync", action="store_true")
-    parser.add_argument("--folder", default="", help="where the logs go; default a temporary folder")
-    args = parser.parse_args()
-    options = FloorOptions(
-        clients=args.clients,
-        connections=args.connections,
-        duration_s=args.seconds,
-        warmup_s=args.warmup,
-        cross_pct=args.cross,
-        read_pct=args.read,
-        clusters=args.clusters,
-        nodes=args.nodes,
-        no_sync=args.no_sync,
-        folder=args.folder,
-    )
-    result = uvloop.run(run_floor(options))
-    sys.stdout.write(json.dumps(msgspec.to_builtins(result)) + "\n")
-
-
-if __name__ == "__main__":
-    main()

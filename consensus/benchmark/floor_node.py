@@ -12,7 +12,6 @@ the transfer, and ``sender`` and ``receiver`` are accounts.
 Messages between processes are tuples whose first element is the message type, one of the ``M_`` constants.
 """
 
-import argparse
 import asyncio
 import os
 import sys
@@ -59,6 +58,17 @@ def decode(frame: str | bytes) -> list[Any]:
     return messages
 
 
+class Layout(msgspec.Struct):
+    """Where a node stands among the others. Nodes are counted from 1, across all groups."""
+
+    node: int
+    groups: int
+    group_size: int
+    ports: list[int]
+    folder: str
+    has_cross_transfers: bool
+
+
 class Outbox:
     """Sends all messages that were queued in one iteration of the event loop as one frame."""
 
@@ -86,9 +96,8 @@ class Outbox:
 class SyncedLog:
     """A log with group commit. Appends that arrive during a write and its sync form the next batch."""
 
-    def __init__(self, path: str, sync: bool) -> None:
+    def __init__(self, path: str) -> None:
         self._fd = os.open(path, os.O_CREAT | os.O_WRONLY | os.O_APPEND | os.O_TRUNC, 0o600)
-        self._should_sync = sync
         self._files = Files()
         self._pending_appends: list[tuple[bytes, Callable[[], None]]] = []
         self._is_writing = False
@@ -107,8 +116,7 @@ class SyncedLog:
 
     def _write_to_disk(self, data: bytes) -> None:
         os.write(self._fd, data)
-        if self._should_sync:
-            self._files.sync_data(self._fd)
+        self._files.sync_data(self._fd)
 
     def _on_written(
         self, future: asyncio.Future[None], batch: list[tuple[bytes, Callable[[], None]]]
@@ -124,17 +132,16 @@ class SyncedLog:
 class FloorNode:
     """A leader or a follower. The first node of a group always leads, and the others accept every batch."""
 
-    def __init__(self, options: argparse.Namespace) -> None:
-        self.id: int = options.node  # counted from 1, across all groups
-        group_size, group_count = options.nodes, options.clusters
-        self.ports: list[int] = [int(port) for port in options.ports.split(",")]
+    def __init__(self, layout: Layout) -> None:
+        self.id, self.ports = layout.node, layout.ports
+        group_size, group_count = layout.group_size, layout.groups
         self.leader = (self.id - 1) // group_size * group_size + 1
         self.leaders = [group * group_size + 1 for group in range(group_count)]
         self.members = range(self.leader, self.leader + group_size)
         self.majority = group_size // 2 + 1
         self.accounts_per_group = ACCOUNTS // group_count
-        self.window = WINDOW_CROSS if options.cross else WINDOW
-        self.log = SyncedLog(f"{options.folder}/log-{self.id}", not options.no_sync)
+        self.window = WINDOW_CROSS if layout.has_cross_transfers else WINDOW
+        self.log = SyncedLog(f"{layout.folder}/log-{self.id}")
         self.balances = [BALANCE] * (ACCOUNTS + 2)
         self.peers: dict[int, Outbox] = {}
         self.followers: list[Outbox] = []
@@ -348,16 +355,5 @@ class FloorNode:
             await asyncio.get_running_loop().create_future()  # waits forever
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    for name in ("node", "clusters", "nodes"):
-        parser.add_argument(f"--{name}", type=int, required=True)
-    parser.add_argument("--ports", required=True)
-    parser.add_argument("--folder", required=True)
-    parser.add_argument("--cross", type=float, default=0.0)
-    parser.add_argument("--no-sync", action="store_true")
-    uvloop.run(FloorNode(parser.parse_args()).run())
-
-
 if __name__ == "__main__":
-    main()
+    uvloop.run(FloorNode(msgspec.json.decode(sys.argv[1], type=Layout)).run())

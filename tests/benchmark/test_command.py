@@ -18,6 +18,7 @@ import pytest
 
 from consensus.benchmark.engines import postgres
 from consensus.benchmark.engines.missing import MissingError, postgres_bin_folder
+from consensus.benchmark.floor import FloorOptions, run_floor
 from consensus.benchmark.options import BenchOptions
 from consensus.cli.bench import against_floor
 from consensus.cli.bench import engines as bench_engines
@@ -70,15 +71,10 @@ def test_bench_measures_each_kind_of_operation_and_audits_the_bank() -> None:
 
 
 @pytest.mark.process
-def test_floor_prints_one_json_line() -> None:
-    process = run_python(
-        "-m", "consensus.benchmark.floor",
-        "--clients", "12", "--seconds", "0.3", "--clusters", "2", "--cross", "50", "--read", "30",
-    )  # fmt: skip
-    assert process.returncode == 0, process.stderr
-    result = json.loads(process.stdout)
-    assert result["tps"] > 0
-    assert (result["shape"], result["connections"]) == ("2x3", 2)
+async def test_the_floor_answers_transfers_and_reads() -> None:
+    result = await run_floor(FloorOptions(12, 0, 0.3, 0.5, cross_pct=50, read_pct=30, clusters=2, nodes=3))
+    assert result.tps > 0
+    assert result.p99_ms >= result.p50_ms > 0
 
 
 @pytest.mark.parametrize(
