@@ -15,6 +15,10 @@ def numbered(noun: str, ids: Iterable[int]) -> str:
     return f"{noun}{'s' if len(ordered) > 1 else ''} {listed(ordered)}"
 
 
+def counted(count: int, noun: str) -> str:
+    return f"{count:,} {noun}{'s' * (count != 1)}"
+
+
 def printable(text: str) -> str:
     """The text as one line, without the control characters that a terminal would obey."""
     return " ".join("".join(char if char.isprintable() else " " for char in text).split())

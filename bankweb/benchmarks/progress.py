@@ -8,9 +8,10 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from consensus.benchmark.engines import PAXOS, TITLES
-from consensus.benchmark.explain import CALLS_FOR_PERCENTILE, counted, format_latency, number
+from consensus.benchmark.explain import CALLS_FOR_PERCENTILE, format_latency, number
 from consensus.benchmark.gain import PHASES, describe_phase
 from consensus.benchmark.options import BenchOptions
+from consensus.wording import counted
 
 
 def fraction_completed(progress: Mapping[str, Any], load: BenchOptions) -> float | None:

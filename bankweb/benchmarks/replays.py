@@ -18,11 +18,11 @@ from bankweb.benchmarks.models import Benchmark
 from bankweb.file_ages import own_files
 from bankweb.rest.problems import Problem, invalid
 from consensus.atomic import replacing
-from consensus.benchmark.explain import counted
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.options import DEFAULT_BANK_SIZES
 from consensus.benchmark.replay.length import format_duration, speed_suggestion
 from consensus.files.kinds import from_base64
+from consensus.wording import counted
 
 if TYPE_CHECKING:
     from consensus.benchmark.replay.trace import Trace

@@ -16,6 +16,7 @@ from consensus.benchmark.gain import STAY_MOVED, Gain
 from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.workloads import WORKLOADS
 from consensus.trace.narrate import SENTENCES
+from consensus.wording import counted
 
 SHORTFALL_MAX: Final = 0.05
 """The bank counts as overloaded if it misses the requested rate by more than this share."""
@@ -550,10 +551,6 @@ def _stretches_of_zeros(counts: Sequence[int]) -> Iterator[tuple[int, int]]:
 def number(value: float) -> str:
     """Format a number as in 4.5 or 1,234. Only fractional numbers below ten get a decimal place."""
     return f"{value:,.0f}" if value >= 9.95 or value == round(value) else f"{value:.1f}"
-
-
-def counted(count: int, noun: str) -> str:
-    return f"{count:,} {noun}{'s' * (count != 1)}"
 
 
 def percent(share: float) -> str:

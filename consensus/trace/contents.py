@@ -9,6 +9,7 @@ import msgspec
 
 from consensus.trace.events import FAULT_STATES, JUDGED, TraceEvent
 from consensus.trace.reader import Recording
+from consensus.wording import counted
 
 FAULT_KINDS: Final = frozenset((*FAULT_STATES, "link.cut"))
 NOTABLE_KINDS: Final = FAULT_KINDS | {"paxos.leader", "experiment", "bench.phase", "mig.done"}
@@ -50,15 +51,11 @@ class Contents(msgspec.Struct, frozen=True):
         if self.seed is not None:
             parts.append(f"Simulated run, seed {self.seed}")
         elif self.faults:  # most faults of a simulation leave no event, so their number would be too low
-            parts.append(_count_text(self.faults, "fault"))
+            parts.append(counted(self.faults, "fault"))
         if self.elections and not self.titles:
-            parts.append(_count_text(self.elections, "election"))
+            parts.append(counted(self.elections, "election"))
         text = ", ".join(parts) or "A run without faults"
         return text[0].upper() + text[1:]
-
-
-def _count_text(count: int, noun: str) -> str:
-    return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
 def contents_of(recording: Recording) -> Contents:

@@ -337,27 +337,15 @@ def hist_bound_us(index: int) -> float:
 # --- headers and numbering -------------------------------------------------------------------------
 
 
-def header(
-    *,
-    run: str,
-    source: str,
-    t0: int,
-    topology: Any,
-    sha: str = "",
-    seed: int = 0,
-    sampling: Any = None,
-) -> dict[str, Any]:
-    """The first line of a recording.
+def header(*, run: str, source: str, t0: int, topology: Any, seed: int = 0) -> dict[str, Any]:
+    """The first line of a recording. The bank leaves ``sha`` (a Git commit) and ``sampling`` empty.
 
     Args:
         run: the recording's id.
         source: one of :data:`SOURCES`.
         t0: the start in UTC microseconds.
         topology: the result of :func:`plain_topology`.
-        sha: the Git commit of the program that made the recording.
         seed: the seed of a simulated run.
-        sampling: reserved for a description of how transactions were sampled. The bank always leaves it
-            None, even if it samples, and no code reads the field.
 
     Raises:
         TraceError: ``source`` is unknown.
@@ -368,11 +356,11 @@ def header(
         "v": SCHEMA_VERSION,
         "run": run,
         "src": source,
-        "sha": sha,
+        "sha": "",
         "seed": seed,
         "topology": topology,
         "t0": t0,
-        "sampling": sampling,
+        "sampling": None,
         "truncated": False,
     }
 
@@ -395,9 +383,8 @@ def plain_topology(clusters: Iterable[Any]) -> dict[str, Any]:
 class Numbering:
     """Numbers the events of a run from 1 on, in the order of the calls. ``last`` is the latest number."""
 
-    def __init__(self, last: int = 0) -> None:
-        assert last >= 0
-        self.last = last
+    def __init__(self) -> None:
+        self.last = 0
 
     def number(self, event: TraceEvent) -> TraceEvent:
         """A copy of ``event`` whose field ``q``, its order number in the run, is set to the next number."""

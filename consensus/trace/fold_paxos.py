@@ -15,6 +15,8 @@ Events and the state use the same short keys: ``k`` is the kind of event, ``n`` 
 * ``pace``: the last chosen and the last applied slot of each node, for each quarter of a second.
 """
 
+from bisect import bisect_left
+from operator import itemgetter
 from typing import Any, Final
 
 from consensus.trace.copy_on_write import CopyOnWrite
@@ -53,25 +55,31 @@ def _cluster_state(draft: CopyOnWrite, node: int) -> dict[str, Any] | None:
     return draft.entry("paxos", key)
 
 
+def _sorted_entry(
+    draft: CopyOnWrite, entries: list[dict[str, Any]], key: str, fresh: dict[str, Any], limit: int
+) -> dict[str, Any] | None:
+    """The writable entry that has the ``key`` of ``fresh``, which is inserted if there is none.
+
+    ``entries`` is sorted by that key, and keeps its last ``limit`` entries. So the result may be None.
+    """
+    index = bisect_left(entries, fresh[key], key=itemgetter(key))
+    if index == len(entries) or entries[index][key] != fresh[key]:
+        if index == 0 and len(entries) >= limit:
+            return None
+        entries.insert(index, fresh)
+        if len(entries) > limit:
+            del entries[0]
+            index -= 1
+    return draft.writable_child(entries, index)  # type: ignore[no-any-return]
+
+
 # --- slots -----------------------------------------------------------------------------------------
 
 
 def _slot_entry(draft: CopyOnWrite, paxos: dict[str, Any], event: TraceEvent) -> dict[str, Any] | None:
-    """Find or create the entry of the event's slot in the list of recent slots. The caller may change it.
-
-    Returns None if the list is full, and the slot is older than all in it.
-    """
-    slot_number = event["s"]
-    slots = draft.writable_child(paxos, "slots")
-    index = len(slots)
-    while index > 0 and slots[index - 1]["s"] > slot_number:
-        index -= 1
-    if index > 0 and slots[index - 1]["s"] == slot_number:
-        return draft.writable_child(slots, index - 1)  # type: ignore[no-any-return]
-    if index == 0 and len(slots) >= SLOTS_MAX:
-        return None
-    entry = {
-        "s": slot_number,
+    """Find or create the entry of the event's slot in the list of recent slots, for changing it."""
+    fresh = {
+        "s": event["s"],
         "b": [0, 0],
         "ts": event["ts"],
         "has": [],  # the kinds of log entries in the slot
@@ -79,11 +87,7 @@ def _slot_entry(draft: CopyOnWrite, paxos: dict[str, Any], event: TraceEvent) ->
         "tx": [],
         "at": {},  # the state of the slot at each node
     }
-    slots.insert(index, entry)
-    if len(slots) > SLOTS_MAX:
-        del slots[0]
-        index -= 1
-    return draft.writable_child(slots, index)  # type: ignore[no-any-return]
+    return _sorted_entry(draft, draft.writable_child(paxos, "slots"), "s", fresh, SLOTS_MAX)
 
 
 def _writable_slot_at_node(draft: CopyOnWrite, entry: dict[str, Any], node: int) -> dict[str, Any]:
@@ -159,23 +163,12 @@ def add_transaction_to_slot(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 
 def _view_entry(draft: CopyOnWrite, event: TraceEvent) -> dict[str, Any] | None:
-    """Find or create the entry of the event's ballot in the list of recent elections, for changing it.
-
-    Returns None if the node is unknown, or if the list is full and the ballot is lower than all in it.
-    """
+    """Find or create the entry of the event's ballot in the list of recent elections, for changing it."""
     paxos = _cluster_state(draft, event["n"])
     if paxos is None:
         return None
     ballot = list(event["b"])
-    views = draft.writable_child(paxos, "views")
-    index = len(views)
-    while index > 0 and views[index - 1]["b"] > ballot:
-        index -= 1
-    if index > 0 and views[index - 1]["b"] == ballot:
-        return draft.writable_child(views, index - 1)  # type: ignore[no-any-return]
-    if index == 0 and len(views) >= VIEWS_MAX:
-        return None
-    entry = {
+    fresh = {
         "b": ballot,
         "n": ballot[1],  # the candidate
         "ts": event["ts"],
@@ -189,11 +182,7 @@ def _view_entry(draft: CopyOnWrite, event: TraceEvent) -> dict[str, Any] | None:
         "quorum": [],  # the nodes whose promises made it leader
         "again": [],  # the slots that it proposed again
     }
-    views.insert(index, entry)
-    if len(views) > VIEWS_MAX:
-        del views[0]
-        index -= 1
-    return draft.writable_child(views, index)  # type: ignore[no-any-return]
+    return _sorted_entry(draft, draft.writable_child(paxos, "views"), "b", fresh, VIEWS_MAX)
 
 
 def on_paxos_ballot(draft: CopyOnWrite, event: TraceEvent) -> None:

@@ -65,24 +65,12 @@ class Recording:
         added = list(self.between(0, YEAR_10000_US, ["cluster.add"]))
         return {**self.header, "topology": {"clusters": [*self.header["topology"]["clusters"], *added]}}
 
-    def lines(self, paths: list[Path] | None = None) -> Iterator[dict[str, Any]]:
-        """The events and keyframes in order, without headers; only from the segments ``paths``, if given."""
-        for path in self._paths if paths is None else paths:
-            for line in _decoded_lines(path):
-                if "v" not in line:  # only headers have a schema version
-                    yield line
+    def lines(self) -> Iterator[dict[str, Any]]:
+        """The events and keyframes in order, without the headers, which alone have a schema version."""
+        return (line for path in self._paths for line in _decoded_lines(path) if "v" not in line)
 
-    def events(
-        self, first: int = 0, last: int | None = None, kinds: Collection[str] | None = None
-    ) -> Iterator[TraceEvent]:
-        for line in self.lines():
-            is_keyframe = "state" in line
-            if is_keyframe or line["q"] < first:
-                continue
-            if last is not None and line["q"] > last:
-                return
-            if kinds is None or line["k"] in kinds:
-                yield line
+    def events(self) -> Iterator[TraceEvent]:
+        return (line for line in self.lines() if "state" not in line)
 
     def _blocks(self) -> Sequence[Block]:
         return [Block(path) for path in self._paths] if self._is_ring else blocks.blocks_of(self._paths[0])
@@ -168,25 +156,10 @@ class Recording:
         Raises:
             TraceError: the recording starts later.
         """
-        return self._compute_state("ts", at, may_start_at_header=at >= self.header["t0"])
-
-    def state_at(self, q: int) -> State:
-        """The state after the event ``q``, folded from the last keyframe before it.
-
-        Raises:
-            TraceError: the recording starts after ``q``.
-        """
-        return self._compute_state("q", q, may_start_at_header=True)
-
-    def _compute_state(self, field: str, limit: int, *, may_start_at_header: bool) -> State:
-        """The state after the last line whose time ("ts") or order number ("q") is at most ``limit``.
-
-        ``field`` says which of the two is meant. ``may_start_at_header`` must be false if ``limit`` lies
-        before the recording's start, since the header does not describe the state at such a point.
-        """
-        state = folding.begin(self.header) if may_start_at_header and not self.header["truncated"] else None
+        starts_at_header = at >= self.header["t0"] and not self.header["truncated"]
+        state = folding.begin(self.header) if starts_at_header else None
         pending_events: list[bytes] = []
-        for block in self._blocks_for_state(field, limit):
+        for block in self._blocks_for_state(at):
             # `block.folded` is a list that caches the compressed state at the block's start. The list is
             # empty until that state has been computed. A block without a cache has None instead.
             if block.folded:
@@ -195,7 +168,7 @@ class Recording:
                 state, pending_events = _fold_raw_events(state, pending_events), []
                 block.folded.append(zlib.compress(_encode(state), 1))
             for line, raw in blocks.read(block):
-                if getattr(line, field) > limit:
+                if line.ts > at:
                     return _fold_raw_events(state, pending_events)
                 if line.k:  # an event
                     pending_events.append(raw)
@@ -205,18 +178,17 @@ class Recording:
                     state, pending_events = _fold_raw_events(state, pending_events), []
         return _fold_raw_events(state, pending_events)
 
-    def _blocks_for_state(self, field: str, limit: int) -> Sequence[Block]:
-        """The blocks to read in order to compute the state at the point where ``field`` reaches ``limit``.
+    def _blocks_for_state(self, at: int) -> Sequence[Block]:
+        """The blocks to read in order to compute the state at the time ``at``.
 
         Reading starts at the last block with a keyframe or a cached state at or before that point. If there
         is no such block, it starts at the first one.
         """
         all_blocks = self._blocks()
-        later_blocks = self._blocks_from(limit) if field == "ts" else self._blocks_from(ts=-1, q=limit)
-        first_index = len(all_blocks) - len(later_blocks)
+        first_index = len(all_blocks) - len(self._blocks_from(at))
         while first_index and not all_blocks[first_index].folded:
             keyframe = blocks.with_start_position(all_blocks[first_index]).keyframe
-            if keyframe is not None and getattr(keyframe, field) <= limit:
+            if keyframe is not None and keyframe.ts <= at:
                 break
             first_index -= 1
         return all_blocks[first_index:]

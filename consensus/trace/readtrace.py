@@ -17,7 +17,7 @@ from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.client import Level, Read, ReadRefused, ReadReplies, Refusal, Status
 from consensus.protocol.types import NodeId
 from consensus.protocol.vocabulary import MESSAGES, READ_MESSAGES
-from consensus.trace.clock import SYSTEM, Clock
+from consensus.trace.clock import SYSTEM
 from consensus.trace.slottrace import EventReporter
 
 READS_PER_S: Final = 5
@@ -46,10 +46,9 @@ class ReadTrace:
     Use it only while a subscriber of the trace asks for detail level 1 or above.
     """
 
-    def __init__(self, me: NodeId, tell: EventReporter, clock: Clock = SYSTEM) -> None:
+    def __init__(self, me: NodeId, tell: EventReporter) -> None:
         self._me = me
         self._tell = tell
-        self._clock = clock
         self._waiting: dict[tuple[int, int], tuple[str, int]] = {}
         """The id and arrival time of each unanswered read, by connection and request."""
         self._urgent_round = 0
@@ -68,7 +67,7 @@ class ReadTrace:
             if len(self._waiting) >= WAITING_MAX:
                 del self._waiting[next(iter(self._waiting))]
             self._counts["reads"] += 1
-            read, now_us = f"{self._me}.{connection}.{item.request}", self._clock.wall_us()
+            read, now_us = f"{self._me}.{connection}.{item.request}", SYSTEM.wall_us()
             self._waiting[key] = (read, now_us)
             accounts = list(item.accounts[:ACCOUNTS_MAX])
             fields = {"read": read, "accounts": accounts, "level": _LEVEL_NAMES[item.level]}
@@ -89,7 +88,7 @@ class ReadTrace:
 
     def _reply(self, key: tuple[int, int], **fields: Any) -> None:
         if key in self._waiting:
-            (read, asked_us), now_us = self._waiting.pop(key), self._clock.wall_us()
+            (read, asked_us), now_us = self._waiting.pop(key), SYSTEM.wall_us()
             self._tell(
                 "read.reply", _LEVEL, {"read": read, "ms": (now_us - asked_us) / 1e3, **fields}, now_us
             )
@@ -121,7 +120,7 @@ class ReadTrace:
             self._tell("msg.send" if sender == self._me else "msg.recv", _LEVEL, fields, 0)
 
     def _room(self, name: str, limit: int) -> int:
-        second = int(self._clock.steady_s())
+        second = int(SYSTEM.steady_s())
         if second != self._second:
             self._second = second
             self._counts.clear()

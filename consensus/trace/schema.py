@@ -10,7 +10,7 @@ from typing import Annotated, Any, Final
 import msgspec
 from msgspec import UNSET, Meta, Struct, UnsetType
 
-from consensus.trace.events import COMMON, KINDS, NODE_STATUS, TraceError, TraceEvent
+from consensus.trace.events import COMMON, KINDS, NODE_STATUS
 
 YEAR_10000_US: Final = 253_402_300_800_000_000
 """The start of the year 10000 in UTC microseconds. Python's ``datetime`` ends there."""
@@ -205,13 +205,6 @@ def problems(event: Any) -> list[str]:
         return [f"k: unknown kind {kind!r}"]
     missing = [f"{name}: missing in {kind}" for name in ("ts", *KINDS[kind].required) if name not in event]
     return missing[:1] or mismatch(event, EVENTS[kind])
-
-
-def validate(event: Any) -> TraceEvent:
-    """Return ``event``, or raise TraceError if it has :func:`problems`."""
-    if errors := problems(event):
-        raise TraceError(errors[0])
-    return event  # type: ignore[no-any-return]
 
 
 def mismatch(value: Any, schema: Any) -> list[str]:

@@ -18,7 +18,7 @@ from typing import Any
 
 from consensus.trace.events import Numbering, header, hist_index
 from consensus.trace.fold import begin, fold
-from consensus.trace.schema import validate
+from consensus.trace.schema import problems
 
 TRACES = Path(__file__).parent.parent / "data" / "traces"
 START_US = 1_750_000_000_000_000
@@ -31,6 +31,11 @@ TOPOLOGY = {
 }  # fmt: skip
 STATES_PER_FIXTURE = 8
 """Approximate number of expected states that are written for each sample."""
+
+
+def valid(event: dict[str, Any]) -> dict[str, Any]:
+    assert problems(event) == []
+    return event
 
 
 class TraceBuilder:
@@ -54,7 +59,7 @@ class TraceBuilder:
                 "ns": self.count_by_node[node],
                 "cl": (node + 2) // 3,
             }
-        self.events.append(validate(event))
+        self.events.append(valid(event))
 
     def wait(self, ms: float) -> None:
         self.now += int(ms * 1000)

@@ -173,7 +173,6 @@ def test_seek_in_any_direction_returns_the_folded_state(
     first_q = next(recording.events())["q"]
     last_q = EVENTS[-1]["q"]
     for q in (last_q, (first_q + last_q) // 2, first_q + 3, last_q - 60, (first_q + last_q) // 2 + 1):
-        assert recording.state_at(q) == json.loads(json.dumps(states[q]))
         ts = states[q]["ts"]
         last_q_at_ts = max(q for q, state in states.items() if state["ts"] <= ts)
         assert recording.state_at_time(ts) == json.loads(json.dumps(states[last_q_at_ts]))
@@ -184,11 +183,11 @@ def test_seek_reads_only_nearby_blocks(
     tmp_path: Path, write_recording: Writer, decoded_sizes: list[int]
 ) -> None:
     recording = Recording(write_recording(tmp_path))
-    recording.state_at(EVENTS[-1]["q"])  # in a single file, the first seek builds the index
+    recording.state_at_time(END_OF_TIME)  # in a single file, the first seek builds the index
     late_q = EVENTS[-200]["q"]
     decoded_sizes.clear()
     page = list(recording.raw_between(0, END_OF_TIME, None, late_q))[:50]
-    recording.state_at(late_q)
+    recording.state_at_time(EVENTS[-200]["ts"])
     assert page[0][0] == late_q + 1
     assert 0 < sum(decoded_sizes) < 160_000, "the whole recording has over 400,000 bytes"
 
@@ -231,7 +230,7 @@ def test_events_are_found_while_the_recording_grows(tmp_path: Path) -> None:
         ]
         expected_qs = [event["q"] for event in EVENTS[: start + 100] if event["k"] in kinds]
         assert [q for q, _ in recording.raw_between(0, END_OF_TIME, kinds)] == expected_qs
-        assert recording.state_at(batch[-1]["q"]) == state
+        assert recording.state_at_time(state["ts"]) == state
         assert recording.span()[SPAN_LAST_Q] == batch[-1]["q"]
     recorder.close()
 
@@ -264,8 +263,8 @@ def query_rare_events_and_middle_state(path: Path) -> tuple[list[Any], Any]:
     """Return the rare events of the whole recording, and the state at its middle."""
     recording = Recording(path)
     kinds = {"node.fail", "timer.fire", "map.epoch"}
-    middle_q = EVENTS[len(EVENTS) // 2]["q"]
-    return list(recording.raw_between(0, END_OF_TIME, kinds)), recording.state_at(middle_q)
+    middle_ts = EVENTS[len(EVENTS) // 2]["ts"]
+    return list(recording.raw_between(0, END_OF_TIME, kinds)), recording.state_at_time(middle_ts)
 
 
 @pytest.mark.parametrize("write_recording", [ring, packed])

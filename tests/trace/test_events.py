@@ -16,7 +16,7 @@ from consensus.trace.events import (
     hist_bound_us,
     hist_index,
 )
-from consensus.trace.schema import problems, validate
+from consensus.trace.schema import problems
 
 
 @pytest.mark.parametrize(
@@ -37,8 +37,8 @@ from consensus.trace.schema import problems, validate
     ],
 )
 def test_invalid_event_is_rejected_with_the_name_of_the_field(event: Any, error_text: str) -> None:
-    with pytest.raises(TraceError, match=error_text):
-        validate(event)
+    [problem] = problems(event)
+    assert error_text in problem
 
 
 def test_unknown_fields_and_a_node_id_in_field_b_are_valid() -> None:
@@ -51,7 +51,6 @@ def test_numbering_counts_up_and_leaves_the_original_event_unchanged() -> None:
     numbering, event = Numbering(), {"k": "mark", "ts": 1, "text": "a"}
     assert [numbering.number(event)["q"] for _ in range(3)] == [1, 2, 3]
     assert "q" not in event
-    assert Numbering(last=40).number(event)["q"] == 41
 
 
 def test_header_rejects_an_unknown_source() -> None:

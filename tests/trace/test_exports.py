@@ -22,7 +22,7 @@ from consensus.trace import export_script, export_shiviz
 from consensus.trace.events import TraceError
 from consensus.trace.export import EXPORT_FORMATS
 from consensus.trace.fold import begin
-from consensus.trace.schema import validate
+from tests.trace.make_fixtures import valid
 
 TRACES = Path(__file__).parent.parent / "data" / "traces"
 
@@ -86,7 +86,7 @@ def test_chrome_trace_shows_leaders_slots_and_transactions() -> None:
 
 def message_event(kind: str, sender: int, receiver: int, ts: int, q: int) -> dict[str, Any]:
     fields = {"n": sender, "to": receiver, "mid": f"m{sender}{receiver}", "m": "accept", "bytes": 9}
-    return validate({"k": kind, "ts": ts, "q": q, **fields})
+    return valid({"k": kind, "ts": ts, "q": q, **fields})
 
 
 def upload_to_shiviz(text: str) -> list[re.Match[str]]:
@@ -166,7 +166,7 @@ def user_session() -> list[dict[str, Any]]:
         operator_command("fail", 2_600_000, node=3),
         submit(f"{user_prefix}-2", 3_000_000, 2),
     ]
-    return [validate({**event, "q": q}) for q, event in enumerate(events, 1)]
+    return [valid({**event, "q": q}) for q, event in enumerate(events, 1)]
 
 
 def test_session_exports_as_a_valid_test_set() -> None:

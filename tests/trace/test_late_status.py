@@ -1,5 +1,6 @@
 """A status is dated when it arrives, which may be after its node has changed again."""
 
+from itertools import accumulate
 from pathlib import Path
 
 import pytest
@@ -7,6 +8,7 @@ import pytest
 from consensus.protocol.topology_file import generate
 from consensus.scenarios.recording import BankRecording
 from consensus.trace.clock import SYSTEM
+from consensus.trace.fold import begin, fold
 from consensus.trace.reader import Recording
 
 
@@ -23,5 +25,6 @@ async def test_a_late_status_does_not_undo_a_change(
         recording.add_report(2, {"state": before, "watermark": watermark}, [])
     recording.add_report(2, {"state": after}, [{"k": kind, "n": 2, "ts": changed_us}])
     recording._write(recording._events)
-    states = [Recording(path).state_at(q)["nodes"]["2"]["up"] for q in range(1, 5)]
-    assert states == [before, before, after, after]
+    written = Recording(path)
+    states = accumulate(written.events(), fold, initial=begin(written.header))
+    assert [state["nodes"]["2"]["up"] for state in states] == ["unknown", before, before, after, after]

@@ -14,7 +14,7 @@ import pytest
 
 from consensus.trace.events import KINDS
 from consensus.trace.narrate import LEVELS, SENTENCES, narrate
-from consensus.trace.schema import validate
+from tests.trace.make_fixtures import valid
 
 ROOT = Path(__file__).parent.parent.parent
 SAMPLE_BY_TYPE: dict[str, Any] = {
@@ -44,7 +44,7 @@ def minimal_event(kind: str) -> dict[str, Any]:
 @pytest.mark.parametrize("level", LEVELS)
 @pytest.mark.parametrize("kind", sorted(KINDS))
 def test_every_kind_has_a_sentence_from_its_required_fields(kind: str, level: str) -> None:
-    sentence = narrate(validate(minimal_event(kind)), level)
+    sentence = narrate(valid(minimal_event(kind)), level)
     assert sentence
     assert "{" not in sentence
     plain_sentence = narrate(minimal_event(kind))

@@ -8,6 +8,7 @@ A *keyframe* is a stored snapshot of that state.
 
 import gzip
 import json
+from itertools import takewhile
 from pathlib import Path
 from typing import Any
 
@@ -27,6 +28,12 @@ def load_trace(name: str) -> tuple[dict[str, Any], list[dict[str, Any]]]:
     return lines[0], lines[1:]
 
 
+def assert_each_seek_gives_the_fold(recording, header, events):
+    for at in {header["t0"], *(event["ts"] for event in events)}:
+        so_far = takewhile(lambda event: event["ts"] <= at, events)  # noqa: B023
+        assert recording.state_at_time(at) == fold_all(begin(header), so_far)
+
+
 def test_events_are_read_back_as_written(tmp_path: Path) -> None:
     trace_header, events = load_trace("failover")
     recorder = Recorder(tmp_path / "r", trace_header, keyframe_events=7)
@@ -36,8 +43,6 @@ def test_events_are_read_back_as_written(tmp_path: Path) -> None:
     recording = Recording(tmp_path / "r")
     assert recording.header == trace_header
     assert list(recording.events()) == events
-    assert [event["k"] for event in recording.events(kinds={"node.fail"})] == ["node.fail"]
-    assert [event["q"] for event in recording.events(first=4, last=6)] == [4, 5, 6]
 
 
 def test_seek_returns_the_fold_of_the_events_so_far(tmp_path: Path) -> None:
@@ -46,8 +51,7 @@ def test_seek_returns_the_fold_of_the_events_so_far(tmp_path: Path) -> None:
     recorder.write(events)
     recorder.close()
     recording = Recording(tmp_path / "r")
-    for q in (0, 1, 7, 8, 29, len(events)):
-        assert recording.state_at(q) == fold_all(begin(trace_header), events[:q])
+    assert_each_seek_gives_the_fold(recording, trace_header, events)
 
 
 @pytest.mark.parametrize("batch_size", [1, 5, 13])
@@ -62,8 +66,7 @@ def test_recorder_accepts_states_that_the_caller_has_already_folded(tmp_path: Pa
     recorder.close()
     recording = Recording(tmp_path / "r")
     assert list(recording.events()) == events
-    for q in (0, 1, 7, 8, 29, len(events)):
-        assert recording.state_at(q) == fold_all(begin(trace_header), events[:q])
+    assert_each_seek_gives_the_fold(recording, trace_header, events)
 
 
 def test_a_recording_is_readable_before_its_first_event(tmp_path: Path) -> None:
@@ -72,7 +75,7 @@ def test_a_recording_is_readable_before_its_first_event(tmp_path: Path) -> None:
     assert Recording(tmp_path / "r").header == trace_header
     state = fold_all(begin(trace_header), events[:5])
     recorder.resync(state)
-    assert Recording(tmp_path / "r").state_at(5) == state
+    assert Recording(tmp_path / "r").state_at_time(state["ts"]) == state
     recorder.close()
 
 
@@ -95,9 +98,9 @@ def test_full_ring_drops_the_oldest_events_and_is_marked_truncated(tmp_path: Pat
     assert recording.header["truncated"] is True
     assert 0 < len(surviving_events) < len(events)
     assert surviving_events == events[-len(surviving_events) :]
-    assert recording.state_at(events[-1]["q"]) == recorder.state
+    assert recording.state_at_time(recorder.state["ts"]) == recorder.state
     with pytest.raises(TraceError, match="before the start"):
-        recording.state_at(1)
+        recording.state_at_time(events[0]["ts"])
     # The limit is applied when a segment is opened, so the newest segment may grow beyond it.
     *older_segments, _ = sorted((tmp_path / "r").glob(f"*{SEGMENT_SUFFIX}"))
     assert 0 < sum(path.stat().st_size for path in older_segments) <= 30_000

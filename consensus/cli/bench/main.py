@@ -19,7 +19,7 @@ from consensus.benchmark.csvfile import write_csv
 from consensus.benchmark.distribution import ZIPF
 from consensus.benchmark.engines import COMMAND, PAXOS
 from consensus.benchmark.epochs.options import USERS
-from consensus.benchmark.explain import counted, explain_result, explain_unfinished_run
+from consensus.benchmark.explain import explain_result, explain_unfinished_run
 from consensus.benchmark.forecast import drawn_operations, forecast, replayed_operations
 from consensus.benchmark.gain import describe_phase, without_phases
 from consensus.benchmark.htmlfile import write_html
@@ -65,6 +65,7 @@ from consensus.protocol.topology import Topology
 from consensus.supervisor.audit import all_hold
 from consensus.supervisor.experiment_lock import claimed
 from consensus.supervisor.temporary_bank import private_bank, sizes_of, to_stderr, topology_of
+from consensus.wording import counted
 
 if TYPE_CHECKING:
     from consensus.benchmark.replay.trace import Trace

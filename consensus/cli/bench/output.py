@@ -9,11 +9,12 @@ from rich.console import Console
 from rich.table import Table
 
 from consensus.benchmark.epochs import report
-from consensus.benchmark.explain import counted, explain_result, number
+from consensus.benchmark.explain import explain_result, number
 from consensus.benchmark.metrics import Latencies, RunMetrics
 from consensus.benchmark.runner import Progress
 from consensus.cli.bench.harness import format_check_result
 from consensus.supervisor.temporary_bank import to_stderr
+from consensus.wording import counted
 
 
 def print_progress(seconds: float, tally: RunMetrics, planned: int) -> None:
