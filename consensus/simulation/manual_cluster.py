@@ -1,21 +1,18 @@
 """A simulated bank that is stepped by hand: the caller triggers every message, sync and timer.
 
-It has the same nodes, disks and checkers as :mod:`consensus.simulation.world`, but no randomness. Tests use
-it to play one exact scenario. Messages wait in the order in which they were sent, until
-:meth:`ManualCluster.run_due_events` or :meth:`ManualCluster.deliver` delivers them. A link that is *cut*
-drops its messages; a link that is *held* keeps them for later.
+It has the same nodes, disks and checkers as :mod:`consensus.simulation.world`, but no randomness. Messages
+wait in the order in which they were sent, until :meth:`ManualCluster.run_due_events` delivers them.
 """
 
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from consensus.core.scheduler.scheduler import Scheduler
-from consensus.core.step_io import Disconnected, Input, Receive, Requests, Wake
+from consensus.core.step_io import Input, Receive, Requests, Wake
 from consensus.protocol.messages.base import Message
-from consensus.protocol.messages.client import Refused, Replies
-from consensus.protocol.topology import Cluster, Limits, Topology
+from consensus.protocol.messages.client import Replies
+from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import NodeId, SessionId
-from consensus.simulation.config import topology_of
 from consensus.simulation.disk import Disk
 from consensus.simulation.invariants import Checker
 from consensus.simulation.node import FAR_US, Clock, SimNode
@@ -43,34 +40,19 @@ class Note(NamedTuple):
 
 
 class ManualCluster:
-    """A bank of one or several clusters.
-
-    Without a ``topology``, it is one cluster of ``nodes`` nodes. Time stands still, except in :meth:`run`,
-    :meth:`run_until` and :meth:`pass_time`.
-    """
+    """A bank of one or several clusters. Time stands still, except in :meth:`run`."""
 
     policy: type[Scheduler] = Scheduler
 
-    def __init__(
-        self,
-        nodes: int = 3,
-        limits: Limits | None = None,
-        topology: Topology | None = None,
-        segment_bytes: int = 16_384,
-    ) -> None:
-        self.topology = topology or topology_of(nodes, accounts=10, balance=100, limits=limits)
+    def __init__(self, topology: Topology, segment_bytes: int = 16_384) -> None:
+        self.topology = topology
         self.now_us = 1_000_000
         self.in_flight: list[Flight] = []
-        self.dropped: list[Flight] = []
-        """Messages dropped by cut links, for tests that deliver them later."""
         self.answers: dict[int, list[Message]] = {}
         self.watch: Callable[[Note], None] = lambda note: None
-        self.intercept: Callable[[Flight], bool] = lambda flight: True
-        """Called for each message that is sent. If it returns False, the message is dropped."""
         self.stuck: set[NodeId] = set()
         self.stuck_checkpoints: set[NodeId] = set()
         self.stopped: set[NodeId] = set()
-        self._cut_links: set[tuple[NodeId, NodeId]] = set()
         self._held_links: set[tuple[NodeId, NodeId]] = set()
         self.whole = WholeBank(self.topology)
         self.checkers: dict[int, Checker] = {}
@@ -91,7 +73,7 @@ class ManualCluster:
                 self.nodes[member] = node
                 node.format()
                 node.boot(bootstrap=True)
-                self._run_first_step(node)
+                self.step(member, Wake())
 
     def make_checker(self, topology: Topology, cluster: Cluster) -> Checker:
         return Checker(topology, cluster, self.whole)
@@ -108,13 +90,6 @@ class ManualCluster:
         assert replica is not None, f"n{node} is down"
         return replica
 
-    @property
-    def leaders(self) -> list[NodeId]:
-        """The nodes that believe they are leaders, including deposed leaders that have not noticed yet."""
-        return [
-            node_id for node_id, node in self.nodes.items() if node.replica is not None and node.replica.leads
-        ]
-
     def replies(self, connection: int, kind: type[Message]) -> list[Any]:
         return [message for message in self.answers.get(connection, []) if type(message) is kind]
 
@@ -126,9 +101,6 @@ class ManualCluster:
             if reply.session == session
             for number, outcome in zip(reply.numbers, reply.outcomes, strict=True)
         }
-
-    def refusals(self, connection: int) -> list[Refused]:
-        return self.replies(connection, Refused)
 
     # --- single events -----------------------------------------------------------------
 
@@ -153,45 +125,18 @@ class ManualCluster:
             watch(Note("capture", node, outputs.checkpoint))
 
     def _send(self, flight: Flight) -> None:
-        if (flight.source, flight.target) in self._cut_links or not self.intercept(flight):
-            self.dropped.append(flight)
-        else:
-            self.in_flight.append(flight)
+        self.in_flight.append(flight)
 
     def request(self, node: NodeId, *messages: Message, connection: int = 1) -> None:
         if self._can_receive(node):
             self.step(node, Requests(connection, list(messages)))
 
-    def disconnect(self, node: NodeId, connection: int) -> None:
-        self.step(node, Disconnected(connection))
-
     def arrive(self, flight: Flight) -> None:
-        """Deliver a message now. It may come from ``in_flight`` or ``dropped``, or be built by a test."""
         if self._can_receive(flight.target):
             self.step(flight.target, Receive(flight.source, [flight.message]))
 
     def _can_receive(self, node: NodeId) -> bool:
         return self.nodes[node].up and not self.nodes[node].frozen
-
-    def deliver(self, source: NodeId, target: NodeId, count: int = 0) -> int:
-        """Deliver the messages on one link, even if the link is held. Returns their number.
-
-        A nonzero ``count`` limits the delivery to the first ``count`` messages.
-        """
-        flights = [flight for flight in self.in_flight if (flight.source, flight.target) == (source, target)]
-        flights = flights[:count] if count else flights
-        for flight in flights:
-            self.in_flight.remove(flight)
-            self.arrive(flight)
-        return len(flights)
-
-    def drop(self, source: NodeId, target: NodeId) -> int:
-        flights = [flight for flight in self.in_flight if (flight.source, flight.target) == (source, target)]
-        self.in_flight = [
-            flight for flight in self.in_flight if (flight.source, flight.target) != (source, target)
-        ]
-        self.dropped.extend(flights)
-        return len(flights)
 
     def sync(self, node: NodeId) -> bool:
         sim_node = self.nodes[node]
@@ -217,21 +162,7 @@ class ManualCluster:
             self.step(node, checkpoint_done)
         return True
 
-    def campaign(self, node: NodeId) -> None:
-        """Expire the election timeout of ``node`` now.
-
-        The other nodes will grant its pre-vote even if they have a leader.
-        """
-        for other in self.nodes.values():
-            if other.replica is not None:
-                other.replica.paxos.timer.leader_seen_us = -FAR_US  # long ago
-        self.replica(node).paxos.timer.deadline_us = self.now_us
-        self.replica(node).wake_at_us = self.now_us
-
     # --- time --------------------------------------------------------------------------
-
-    def pass_time(self, ms: float) -> None:
-        self.now_us += int(ms * 1000)
 
     def wake(self, node: NodeId) -> bool:
         sim_node = self.nodes[node]
@@ -285,55 +216,17 @@ class ManualCluster:
         self.now_us = end_us
         self.run_due_events()
 
-    def run_until(self, condition: Callable[[], bool], within_ms: float = 10_000) -> None:
-        end_us = self.now_us + int(within_ms * 1000)
-        self.run_due_events()
-        while not condition():
-            assert self.now_us < end_us, f"the condition did not come true within {within_ms} ms"
-            self.run(5)
-
     # --- faults ------------------------------------------------------------------------
-
-    def cut(self, source: NodeId, target: NodeId, both: bool = True) -> None:
-        self._cut_links.add((source, target))
-        if both:
-            self._cut_links.add((target, source))
-
-    def isolate(self, node: NodeId) -> None:
-        for other in self.nodes:
-            if other != node:
-                self.cut(node, other)
-
-    def hold(self, source: NodeId, target: NodeId) -> None:
-        """Keep messages on this link until :meth:`deliver` or :meth:`heal`."""
-        self._held_links.add((source, target))
-
-    def heal(self) -> None:
-        self._cut_links.clear()
-        self._held_links.clear()
-        self.stuck.clear()
-        self.stuck_checkpoints.clear()
-        self.stopped.clear()
 
     def crash(self, node: NodeId) -> None:
         self.nodes[node].crash()
 
     def restart(self, node: NodeId) -> None:
         self.nodes[node].boot()
-        self._run_first_step(self.nodes[node])
-
-    def _run_first_step(self, node: SimNode) -> None:
-        self.step(node.id, Wake())
+        self.step(node, Wake())
 
     def lose_disk(self, node: NodeId) -> None:
         if self.nodes[node].up:
             self.crash(node)
         self.nodes[node].disk.wipe()
         self.nodes[node].checker.lost(node)
-
-    def fail(self, node: NodeId) -> None:
-        """Freeze the node: it keeps its state, but sends and receives nothing."""
-        self.step(node, self.nodes[node].freeze())
-
-    def recover(self, node: NodeId) -> None:
-        self.step(node, self.nodes[node].thaw())

@@ -20,10 +20,11 @@ from consensus.protocol.messages.paxos import Accept
 from consensus.protocol.topology import Cluster, Limits, Topology
 from consensus.simulation.config import topology_of
 from consensus.simulation.invariants import Checker
-from consensus.simulation.manual_cluster import Flight, ManualCluster
+from consensus.simulation.manual_cluster import Flight
 from consensus.simulation.small_limits import SESSION_LIMIT_NAMES, tightened
 from tests.client.fake_node import ACCOUNTS_PER_CLUSTER, SECRET, FakeBank, FakeNode, start_fake_bank
 from tests.mutations.migration import a_retry_does_not_say_that_it_has_strayed, open_is_never_in_doubt
+from tests.simulation.scripted_cluster import ScriptedCluster
 from tests.waiting import until
 
 SESSIONS_MAX = 4
@@ -31,7 +32,7 @@ SOURCE, DESTINATION, NEXT_LEADER = 1, 4, 5
 OTHER_CLIENTS = 99
 
 
-class Replicas(ManualCluster):
+class Replicas(ScriptedCluster):
     """Answers in place of the fake nodes. Each slot has room for one entry about a session."""
 
     def __init__(self) -> None:

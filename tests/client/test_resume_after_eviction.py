@@ -16,10 +16,10 @@ from consensus.protocol.topology import Limits
 from consensus.protocol.types import OPEN_NUMBERS_MAX
 from consensus.simulation.config import topology_of
 from consensus.simulation.invariants import Checker
-from consensus.simulation.manual_cluster import ManualCluster
 from consensus.simulation.small_limits import SESSION_LIMIT_NAMES, tightened
 from tests.client.fake_node import ACCOUNTS_PER_CLUSTER, SECRET, start_fake_bank
 from tests.mutations import callers
+from tests.simulation.scripted_cluster import ScriptedCluster
 from tests.waiting import until
 
 SESSIONS_MAX = 16
@@ -27,7 +27,7 @@ COLUMNS = [1], [2], [1]
 ELSEWHERE = ACCOUNTS_PER_CLUSTER + 1
 
 
-class World(ManualCluster):
+class World(ScriptedCluster):
     def __init__(self, fakes):
         super().__init__(topology=topology_of(3, ACCOUNTS_PER_CLUSTER, 100, Limits(), clusters=2))
         self.fakes, self.silent = fakes, ()

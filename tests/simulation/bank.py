@@ -3,7 +3,7 @@
 from consensus.protocol.messages.client import Open, Opened, Outcome, Replies, Submit
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.types import NodeId
-from consensus.simulation.manual_cluster import ManualCluster
+from tests.simulation.scripted_cluster import ScriptedCluster
 
 SESSION = b"one session 0001"
 
@@ -11,7 +11,7 @@ SESSION = b"one session 0001"
 class ManualClient:
     """A client with one connection and one session. It numbers its transfers from 1."""
 
-    def __init__(self, cluster: ManualCluster, session: bytes = SESSION, connection: int = 1) -> None:
+    def __init__(self, cluster: ScriptedCluster, session: bytes = SESSION, connection: int = 1) -> None:
         self.cluster = cluster
         self.session = session
         self.connection = connection

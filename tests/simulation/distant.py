@@ -6,13 +6,13 @@ from consensus.core.scheduler.scheduler import Scheduler
 from consensus.core.step_io import Receive
 from consensus.protocol.messages.client import Read, ReadItem, ReadReplies
 from consensus.simulation.config import topology_of
-from consensus.simulation.manual_cluster import ManualCluster
 from tests.simulation.bank import ManualClient
+from tests.simulation.scripted_cluster import ScriptedCluster
 
 READER = 9
 
 
-class DistantBank(ManualCluster):
+class DistantBank(ScriptedCluster):
     def __init__(self, limits=None, policy=Scheduler, clusters=3):
         self.policy = policy
         super().__init__(topology=topology_of(3, 10, 100, limits, clusters=clusters))

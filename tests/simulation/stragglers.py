@@ -9,13 +9,13 @@ from consensus.protocol.messages.client import Open, Submit
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.topology import Topology
 from consensus.simulation.config import topology_of
-from consensus.simulation.manual_cluster import ManualCluster
+from tests.simulation.scripted_cluster import ScriptedCluster
 
 PAYER, OTHERS = b"the payer's one.", b"everybody else's"
 BALANCE = 50
 
 
-class Stragglers(ManualCluster):
+class Stragglers(ScriptedCluster):
     """Three clusters at the default settings. Nodes 1-3 have the accounts 1-10, and so on."""
 
     policy = Scheduler

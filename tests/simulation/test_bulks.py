@@ -20,11 +20,11 @@ from consensus.protocol.messages.packed import pack
 from consensus.protocol.topology import Limits
 from consensus.protocol.types import AMOUNT_MAX
 from consensus.simulation.config import topology_of
-from consensus.simulation.manual_cluster import ManualCluster
 from consensus.simulation.run import run_seed
 from tests.mutations.bulks import MUTATIONS
 from tests.mutations.cluster import Mutation
 from tests.simulation.bank import SESSION, ManualClient
+from tests.simulation.scripted_cluster import ScriptedCluster
 from tests.sweeps import sweep
 
 SEEDS = (32, 33, 35, 36, 38, 39)
@@ -43,14 +43,14 @@ def packed(number: int, senders=(1, 1), receivers=(2, 2), amounts=(1, 1), accoun
 
 def opened(
     limits: Limits | None = None, clusters: int = 1, accounts: int = 10, balance: int = 100
-) -> ManualCluster:
-    cluster = ManualCluster(topology=topology_of(3, accounts, balance, limits, clusters))
+) -> ScriptedCluster:
+    cluster = ScriptedCluster(topology=topology_of(3, accounts, balance, limits, clusters))
     cluster.run(10)
     ManualClient(cluster).open(1)
     return cluster
 
 
-def statuses(cluster: ManualCluster) -> list[tuple[int, list[int]]]:
+def statuses(cluster: ScriptedCluster) -> list[tuple[int, list[int]]]:
     return [(reply.numbers[0], list(reply.outcomes[0].statuses)) for reply in cluster.replies(1, Replies)]
 
 

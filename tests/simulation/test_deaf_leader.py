@@ -1,13 +1,13 @@
 """A leader that can send but cannot get anything chosen keeps its followers calm until it steps down."""
 
-from consensus.simulation.manual_cluster import ManualCluster
+from tests.simulation.scripted_cluster import ScriptedCluster
 
 LONGEST_DELAY_US = 300_000
 """After such a delay, all timeouts are extended as far as they can be."""
 
 
 def test_a_deaf_leader_and_its_followers_do_not_both_wait_out_their_extended_timeouts():
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     cluster.run(100)
     for node in (1, 2, 3):
         cluster.replica(node).paxos.timer.leeway.note(cluster.now_us, LONGEST_DELAY_US)

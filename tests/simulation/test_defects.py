@@ -34,28 +34,31 @@ from consensus.protocol.messages.paxos import (
 )
 from consensus.protocol.topology import Limits
 from consensus.protocol.types import Ballot
-from consensus.simulation.manual_cluster import Flight, ManualCluster
+from consensus.simulation.manual_cluster import Flight
 from tests.simulation.bank import SESSION, ManualClient
+from tests.simulation.scripted_cluster import ScriptedCluster
 
 FIRST_BALLOT = Ballot(1, 1)
 SECOND_BALLOT = Ballot(2, 2)
 
 
-def in_flight_from(cluster: ManualCluster, kind: type, source: int) -> list[Flight]:
+def in_flight_from(cluster: ScriptedCluster, kind: type, source: int) -> list[Flight]:
     return [f for f in cluster.in_flight if type(f.message) is kind and f.source == source]
 
 
-def send_read(cluster: ManualCluster, node: int, request: int, account: int = 2, connection: int = 9) -> None:
+def send_read(
+    cluster: ScriptedCluster, node: int, request: int, account: int = 2, connection: int = 9
+) -> None:
     item = ReadItem(request, (account,), Level.LINEARIZABLE)
     cluster.request(node, Read([item]), connection=connection)
 
 
-def read_results(cluster: ManualCluster, connection: int = 9) -> dict[int, tuple[int, ...]]:
+def read_results(cluster: ScriptedCluster, connection: int = 9) -> dict[int, tuple[int, ...]]:
     """The (version, balance) of every read answered on ``connection``, by request id."""
     return {r.request: r.values for m in cluster.replies(connection, ReadReplies) for r in m.results}
 
 
-def elect(cluster: ManualCluster, node: int) -> None:
+def elect(cluster: ScriptedCluster, node: int) -> None:
     """Have ``node`` campaign and win."""
     cluster.campaign(node)
     cluster.run_due_events()
@@ -68,7 +71,7 @@ def elect(cluster: ManualCluster, node: int) -> None:
 @pytest.mark.parametrize("failure", ["crash", "fail"])
 def test_01_02_promise_survives(failure: str) -> None:
     """An acceptor promises, then crashes or freezes ("fail"). Once back, it rejects the old leader."""
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     ManualClient(cluster).open(1)
     cluster.hold(1, 3)  # delays the messages from node 1 to node 3
     ManualClient(cluster, session=b"s" * 16, connection=2).open(1)
@@ -89,7 +92,7 @@ def test_01_02_promise_survives(failure: str) -> None:
 
 
 def test_03_no_accept_slips_in_while_the_promise_is_being_stored() -> None:
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     client = ManualClient(cluster).open(1)
     cluster.hold(1, 3)
     client.send(1)
@@ -109,7 +112,7 @@ def test_03_no_accept_slips_in_while_the_promise_is_being_stored() -> None:
 
 
 def test_04_majority_is_of_the_configured_members() -> None:
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     client = ManualClient(cluster).open(1)
     cluster.crash(2)
     cluster.crash(3)
@@ -120,7 +123,7 @@ def test_04_majority_is_of_the_configured_members() -> None:
 
 
 def test_05_values_of_a_new_view_are_not_chosen_before_a_majority_accepts_them() -> None:
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     client = ManualClient(cluster).open(1)
     cluster.cut(1, 3)
     cluster.hold(2, 1)
@@ -144,7 +147,7 @@ def test_05_values_of_a_new_view_are_not_chosen_before_a_majority_accepts_them()
 
 def test_06_commit_does_not_make_a_value_of_another_ballot_chosen() -> None:
     """Node 3 accepted v1 for slot 2, but v2 is chosen. It misses the Accept for v2 and gets the Commit."""
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     client = ManualClient(cluster).open(1)
     cluster.cut(1, 2)
     cluster.stuck.add(1)
@@ -171,7 +174,7 @@ def test_06_commit_does_not_make_a_value_of_another_ballot_chosen() -> None:
 
 
 def test_07_gap_repair_tells_chosen_values_only() -> None:
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     client = ManualClient(cluster).open(1)
     cluster.hold(2, 1)
     cluster.hold(3, 1)
@@ -184,7 +187,7 @@ def test_07_gap_repair_tells_chosen_values_only() -> None:
 
 
 def test_08_gaps_of_followers_are_filled() -> None:
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     client = ManualClient(cluster).open(1)
     cluster.cut(1, 2)
     cluster.cut(1, 3)
@@ -200,7 +203,7 @@ def test_08_gaps_of_followers_are_filled() -> None:
 
 
 def test_09_10_restart_of_all_after_a_checkpoint_loses_nothing() -> None:
-    cluster = ManualCluster(limits=Limits(checkpoint_slots=4, retain_slots=0))
+    cluster = ScriptedCluster(limits=Limits(checkpoint_slots=4, retain_slots=0))
     client = ManualClient(cluster).open(1)
     client.commit_transfers(1, 12)
     cluster.run(20)
@@ -219,7 +222,7 @@ def test_09_10_restart_of_all_after_a_checkpoint_loses_nothing() -> None:
 
 def test_11_no_slot_is_used_again_in_another_ballot() -> None:
     """The leader has a batch waiting for its slot when a higher ballot takes over."""
-    cluster = ManualCluster(limits=Limits(window_slots=1))
+    cluster = ScriptedCluster(limits=Limits(window_slots=1))
     client = ManualClient(cluster).open(1)
     cluster.cut(1, 2)
     cluster.cut(1, 3)
@@ -243,7 +246,7 @@ def test_11_no_slot_is_used_again_in_another_ballot() -> None:
 
 
 def test_12_partitioned_leader_serves_no_stale_read() -> None:
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     client = ManualClient(cluster).open(1)
     cluster.run(30)
     cluster.isolate(1)
@@ -263,7 +266,7 @@ def test_12_partitioned_leader_serves_no_stale_read() -> None:
 
 
 def test_13_dead_leader_is_replaced_under_reads_alone() -> None:
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     ManualClient(cluster).open(1)
     send_read(cluster, 1, request=1)
     cluster.run_due_events()
@@ -278,7 +281,7 @@ def test_13_dead_leader_is_replaced_under_reads_alone() -> None:
 
 
 def test_33_acknowledgements_of_earlier_rounds_confirm_no_later_read() -> None:
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     client = ManualClient(cluster).open(1)
     acks: list[Flight] = []
     cluster.intercept = lambda f: type(f.message) is not HeartbeatAck or acks.append(f) is None
@@ -301,7 +304,7 @@ def test_33_acknowledgements_of_earlier_rounds_confirm_no_later_read() -> None:
 
 
 def test_14_retry_after_failover_runs_once() -> None:
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     client = ManualClient(cluster).open(1)
     number = client.send(1, amount=30)
     cluster.sync(1)
@@ -320,7 +323,7 @@ def test_14_retry_after_failover_runs_once() -> None:
 
 
 def test_15_later_number_that_ends_first_does_not_swallow_an_earlier_one() -> None:
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     client = ManualClient(cluster).open(1)
     client.items = {1: Item(1, (1, -5, 2, 5)), 2: Item(2, (1, -7, 2, 7))}  # (account, amount) pairs
     client.number = 2
@@ -334,7 +337,7 @@ def test_15_later_number_that_ends_first_does_not_swallow_an_earlier_one() -> No
 
 
 def test_16_replicas_agree_however_late_they_apply() -> None:
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     client = ManualClient(cluster).open(1)
     cluster.stopped.add(3)
     client.commit_transfers(1, 5)
@@ -347,7 +350,7 @@ def test_16_replicas_agree_however_late_they_apply() -> None:
 
 def test_17_unknown_is_made_final_and_stays_what_it_was() -> None:
     """The client gives up, but its transfer still commits. Every later resolve reports that outcome."""
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     client = ManualClient(cluster).open(1)
     cluster.hold(2, 1)
     cluster.hold(3, 1)
@@ -375,7 +378,7 @@ def test_17_unknown_is_made_final_and_stays_what_it_was() -> None:
     [(1, 5, 2, -5, 3), (1, -5, 1, 5), (1, -5, 2, 6), (1, -(10**16), 2, 10**16), (1, 0), ()],
 )
 def test_18_amounts_that_make_no_sense_change_nothing(legs: tuple[int, ...]) -> None:
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     client = ManualClient(cluster).open(1)
     client.items[1] = Item(1, legs)
     client.number = 1
@@ -386,7 +389,7 @@ def test_18_amounts_that_make_no_sense_change_nothing(legs: tuple[int, ...]) -> 
 
 
 def test_36_refusal_is_not_remembered() -> None:
-    cluster = ManualCluster(limits=Limits(queue_transactions=1, window_slots=1))
+    cluster = ScriptedCluster(limits=Limits(queue_transactions=1, window_slots=1))
     client = ManualClient(cluster).open(1)
     cluster.hold(2, 1)
     cluster.hold(3, 1)
@@ -407,7 +410,7 @@ def test_36_refusal_is_not_remembered() -> None:
 
 
 def test_30_flipped_bit_makes_a_learner_that_is_rebuilt() -> None:
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     client = ManualClient(cluster).open(1)
     client.commit_transfers(1, 5)
     cluster.crash(3)
@@ -420,7 +423,7 @@ def test_30_flipped_bit_makes_a_learner_that_is_rebuilt() -> None:
 
 
 def test_30_torn_write_is_cut_and_the_node_goes_on() -> None:
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     client = ManualClient(cluster).open(1)
     client.commit_transfers(1, 3)
     torn_count = 0
@@ -441,7 +444,7 @@ def test_30_torn_write_is_cut_and_the_node_goes_on() -> None:
 
 
 def test_31_leader_with_a_stuck_disk_makes_room() -> None:
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     client = ManualClient(cluster).open(1)
     cluster.stuck.add(1)
     number = client.send(1)
@@ -453,7 +456,7 @@ def test_31_leader_with_a_stuck_disk_makes_room() -> None:
 
 
 def test_32_node_that_hears_nothing_deposes_nobody() -> None:
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     client = ManualClient(cluster).open(1)
     for other_node in (1, 2):
         cluster.cut(other_node, 3, both=False)
@@ -469,7 +472,7 @@ def test_32_node_that_hears_nothing_deposes_nobody() -> None:
 
 def test_34_candidate_that_is_behind_fills_no_chosen_slot() -> None:
     """The other nodes have truncated the slots that node 3 lacks. It leads only after a state transfer."""
-    cluster = ManualCluster(limits=Limits(checkpoint_slots=4, retain_slots=0))
+    cluster = ScriptedCluster(limits=Limits(checkpoint_slots=4, retain_slots=0))
     client = ManualClient(cluster).open(1)
     cluster.isolate(3)
     client.commit_transfers(1, 11)
@@ -494,7 +497,7 @@ def test_34_candidate_that_is_behind_fills_no_chosen_slot() -> None:
 
 
 def test_40_truncation_keeps_the_promise_and_slots_that_are_not_chosen() -> None:
-    cluster = ManualCluster(limits=Limits(checkpoint_slots=4, retain_slots=0), segment_bytes=1_024)
+    cluster = ScriptedCluster(limits=Limits(checkpoint_slots=4, retain_slots=0), segment_bytes=1_024)
     client = ManualClient(cluster).open(1)
     cluster.run(5)
     client.commit_transfers(1, 12)

@@ -24,9 +24,9 @@ from consensus.protocol.messages.client import Open, Opened, Refused, Replies, R
 from consensus.protocol.messages.entries import Item
 from consensus.simulation.config import topology_of
 from consensus.simulation.invariants import Checker
-from consensus.simulation.manual_cluster import ManualCluster
 from consensus.simulation.small_limits import SESSION_LIMIT_NAMES, tightened
 from tests.mutations import callers
+from tests.simulation.scripted_cluster import ScriptedCluster
 
 SESSIONS_MAX = 6
 CLUSTERS = (1, 2, 3)
@@ -50,7 +50,7 @@ class Program:
     next_number: int = 1
 
 
-class Run(ManualCluster):
+class Run(ScriptedCluster):
     def __init__(self, seed, keeps_assumption):
         self.random, self.keeps_assumption = random.Random(seed), keeps_assumption
         super().__init__(topology=topology_of(1, accounts=4, balance=BALANCE, clusters=len(CLUSTERS)))

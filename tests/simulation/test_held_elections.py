@@ -9,20 +9,20 @@ import pytest
 from consensus.core.step_io import Hold
 from consensus.protocol.messages.client import Submit
 from consensus.protocol.messages.entries import Item
-from consensus.simulation.manual_cluster import ManualCluster
 from tests.simulation.bank import SESSION
+from tests.simulation.scripted_cluster import ScriptedCluster
 
 SECOND_US = 1_000_000
 
 
-def delay_messages_of_node_1(cluster: ManualCluster) -> None:
+def delay_messages_of_node_1(cluster: ScriptedCluster) -> None:
     """Keep all messages to and from node 1 waiting on their links."""
     for other in (2, 3):
         cluster.hold(1, other)
         cluster.hold(other, 1)
 
 
-def suspend_elections(cluster: ManualCluster, span_us: int, *nodes: int) -> None:
+def suspend_elections(cluster: ScriptedCluster, span_us: int, *nodes: int) -> None:
     """Suspend elections on ``nodes``, by default on all. A span of 0 resumes them."""
     for node in nodes or (1, 2, 3):
         cluster.step(node, Hold(span_us))
@@ -30,7 +30,7 @@ def suspend_elections(cluster: ManualCluster, span_us: int, *nodes: int) -> None
 
 @pytest.mark.parametrize("span_s", [0, 10])
 def test_late_heartbeats_change_the_leader_unless_elections_are_suspended(span_s: int) -> None:
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     cluster.run(50)
     suspend_elections(cluster, span_s * SECOND_US)
     delay_messages_of_node_1(cluster)
@@ -39,7 +39,7 @@ def test_late_heartbeats_change_the_leader_unless_elections_are_suspended(span_s
 
 
 def test_first_leader_stays_even_if_no_follower_ever_heard_from_it() -> None:
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     suspend_elections(cluster, 10 * SECOND_US)
     delay_messages_of_node_1(cluster)
     cluster.run(9_000)
@@ -47,7 +47,7 @@ def test_first_leader_stays_even_if_no_follower_ever_heard_from_it() -> None:
 
 
 def test_configured_timeouts_apply_once_elections_resume() -> None:
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     suspend_elections(cluster, 60 * SECOND_US)
     cluster.run(2_000)
     suspend_elections(cluster, 0)
@@ -60,7 +60,7 @@ def test_configured_timeouts_apply_once_elections_resume() -> None:
 
 def test_only_the_node_that_may_campaign_replaces_a_failed_leader() -> None:
     """Node 3 must not take over, however often the election of node 2 fails."""
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     cluster.run(50)
     suspend_elections(cluster, 60 * SECOND_US)
     cluster.fail(1)
@@ -73,7 +73,7 @@ def test_only_the_node_that_may_campaign_replaces_a_failed_leader() -> None:
 
 
 def test_elections_resume_when_the_suspension_expires() -> None:
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     suspend_elections(cluster, SECOND_US)
     cluster.run(10)
     cluster.fail(1)

@@ -28,8 +28,9 @@ from consensus.protocol.messages.txn import TxPrepare
 from consensus.protocol.topology import Limits
 from consensus.protocol.types import NodeId
 from consensus.simulation.config import topology_of
-from consensus.simulation.manual_cluster import Flight, ManualCluster
+from consensus.simulation.manual_cluster import Flight
 from tests.simulation.bank import SESSION, ManualClient
+from tests.simulation.scripted_cluster import ScriptedCluster
 
 pytestmark = pytest.mark.long
 
@@ -38,8 +39,8 @@ SOURCE, DESTINATION, THIRD_LEADER = 1, 4, 7
 """The first leaders of clusters 1 (accounts 1–10), 2 (accounts 11–20) and 3 (accounts 21–30)."""
 
 
-def create_three_clusters() -> ManualCluster:
-    clusters = ManualCluster(topology=topology_of(3, accounts=10, balance=100, clusters=3))
+def create_three_clusters() -> ScriptedCluster:
+    clusters = ScriptedCluster(topology=topology_of(3, accounts=10, balance=100, clusters=3))
     clusters.run_due_events()
     for node in (SOURCE, DESTINATION, THIRD_LEADER):
         clusters.request(node, Open(SESSION), connection=node)
@@ -48,12 +49,12 @@ def create_three_clusters() -> ManualCluster:
 
 
 def start_move(
-    clusters: ManualCluster, *accounts: int, part: int = 0, node: NodeId = SOURCE, to: int = 2
+    clusters: ScriptedCluster, *accounts: int, part: int = 0, node: NodeId = SOURCE, to: int = 2
 ) -> None:
     clusters.step(node, Move(PLAN, part, to, accounts))
 
 
-def owners_of(clusters: ManualCluster, account: int) -> list[int]:
+def owners_of(clusters: ScriptedCluster, account: int) -> list[int]:
     """The ids of the clusters in which at least one running replica holds the account."""
     cluster_ids = set()
     for node in clusters.nodes.values():
@@ -62,7 +63,7 @@ def owners_of(clusters: ManualCluster, account: int) -> list[int]:
     return sorted(cluster_ids)
 
 
-def settle_and_check(clusters: ManualCluster) -> None:
+def settle_and_check(clusters: ScriptedCluster) -> None:
     """Repair all faults, let pending work finish, and check the invariants of an idle bank."""
     clusters.heal()
     for node_id, node in clusters.nodes.items():
@@ -75,7 +76,7 @@ def settle_and_check(clusters: ManualCluster) -> None:
     clusters.whole.at_rest(sum(sum(checker.bank.balances.values()) for checker in clusters.checkers.values()))
 
 
-def outcome_of(clusters: ManualCluster, connection: int, number: int) -> Outcome:
+def outcome_of(clusters: ScriptedCluster, connection: int, number: int) -> Outcome:
     replies = [reply for reply in clusters.replies(connection, Replies) if number in reply.numbers]
     return dict(zip(replies[-1].numbers, replies[-1].outcomes, strict=True))[number]  # type: ignore[no-any-return]
 
@@ -237,7 +238,7 @@ def test_a_long_copy_is_rolled_back_only_if_it_stalls(answered: int, owner: int)
 
 @pytest.mark.parametrize(("batch_bytes", "taken"), [(2_048, 64), (8_192, 91), (49_152, 512)])
 def test_a_large_batch_with_many_outcomes_fits_its_slots(batch_bytes: int, taken: int) -> None:
-    clusters = ManualCluster(topology=topology_of(3, 520, 100, Limits(batch_bytes=batch_bytes), clusters=2))
+    clusters = ScriptedCluster(topology=topology_of(3, 520, 100, Limits(batch_bytes=batch_bytes), clusters=2))
     clusters.run_due_events()
     submit = Submit(SESSION, 0, [Item(number, (1 + number, -1, 520, 1)) for number in range(taken)])
     for request in (Open(SESSION), submit):
@@ -316,7 +317,7 @@ class PointStepper:
     ``should_stop`` is called with the number and the name of each point. If it returns True, the run stops.
     """
 
-    def __init__(self, clusters: ManualCluster, should_stop: Callable[[int, str], bool]) -> None:
+    def __init__(self, clusters: ScriptedCluster, should_stop: Callable[[int, str], bool]) -> None:
         self.clusters = clusters
         self.count = 0
         self.names: list[str] = []

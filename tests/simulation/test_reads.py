@@ -12,10 +12,10 @@ from consensus.protocol.messages.client import Level, Read, ReadItem, ReadRefuse
 from consensus.protocol.messages.paxos import IndexReply
 from consensus.simulation.client_requests import Habits
 from consensus.simulation.config import Config, draw_config, topology_of
-from consensus.simulation.manual_cluster import ManualCluster
 from consensus.simulation.run import play
 from tests.mutations import cluster as mutations
 from tests.simulation.bank import ManualClient
+from tests.simulation.scripted_cluster import ScriptedCluster
 
 READ_CONNECTION = 9
 
@@ -23,7 +23,7 @@ READ_CONNECTION = 9
 class Reader:
     """Reads account 2. ``bound_ms`` is the maximum age for BOUNDED, ``versions`` the minimum for RYW."""
 
-    def __init__(self, cluster: ManualCluster) -> None:
+    def __init__(self, cluster: ScriptedCluster) -> None:
         self.cluster = cluster
         self.last_request = 0
 
@@ -51,9 +51,9 @@ class Reader:
         return {number: reply.reason for reply in replies for number in reply.requests}.get(request)
 
 
-def start_cluster(nodes: int = 3, lease: bool = False) -> tuple[ManualCluster, ManualClient, Reader]:
+def start_cluster(nodes: int = 3, lease: bool = False) -> tuple[ScriptedCluster, ManualClient, Reader]:
     """Start a cluster, replicate one transfer to account 2, and let heartbeats run for 200 ms."""
-    cluster = ManualCluster(topology=topology_of(nodes, accounts=10, balance=100, lease=lease))
+    cluster = ScriptedCluster(topology=topology_of(nodes, accounts=10, balance=100, lease=lease))
     cluster.run_due_events()
     client = ManualClient(cluster).open(1)
     client.commit_transfers(1, 1)
@@ -61,7 +61,7 @@ def start_cluster(nodes: int = 3, lease: bool = False) -> tuple[ManualCluster, M
     return cluster, client, Reader(cluster)
 
 
-def partition(cluster: ManualCluster, side: tuple[int, ...]) -> None:
+def partition(cluster: ScriptedCluster, side: tuple[int, ...]) -> None:
     """Cut all links between the nodes in ``side`` and the other nodes."""
     for node in side:
         for other in cluster.nodes:
@@ -69,7 +69,7 @@ def partition(cluster: ManualCluster, side: tuple[int, ...]) -> None:
                 cluster.cut(node, other)
 
 
-def elect_and_transfer(cluster: ManualCluster, leader: int) -> None:
+def elect_and_transfer(cluster: ScriptedCluster, leader: int) -> None:
     """Elect ``leader`` on its side of the partition, and commit one transfer there."""
     cluster.campaign(leader)
     cluster.run_due_events()

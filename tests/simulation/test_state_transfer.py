@@ -10,13 +10,14 @@ import pytest
 from consensus.core.replica import transfer
 from consensus.protocol.messages.paxos import Accept, Chosen, Commit, Heartbeat, StateChunk, StateRequest
 from consensus.protocol.topology import Limits
-from consensus.simulation.manual_cluster import Flight, ManualCluster
+from consensus.simulation.manual_cluster import Flight
 from tests.simulation.bank import ManualClient
+from tests.simulation.scripted_cluster import ScriptedCluster
 
 SHORT_LOG_LIMITS = Limits(checkpoint_slots=5, retain_slots=0)
 
 
-def leave_node_behind(cluster: ManualCluster, node: int, transfers: int = 12) -> ManualClient:
+def leave_node_behind(cluster: ScriptedCluster, node: int, transfers: int = 12) -> ManualClient:
     """Isolate ``node``, and commit transfers until the leader has truncated slots that ``node`` lacks."""
     client = ManualClient(cluster).open(1)
     cluster.isolate(node)
@@ -41,7 +42,7 @@ def drop_all_after(count: int, kind: type) -> Callable[[Flight], bool]:
 def test_node_that_is_too_far_behind_installs_a_snapshot(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(transfer, "CHUNK_STREAM_BYTES", 100)
     monkeypatch.setattr(transfer, "BLOCK_ROWS", 3)
-    cluster = ManualCluster(limits=SHORT_LOG_LIMITS)
+    cluster = ScriptedCluster(limits=SHORT_LOG_LIMITS)
     leave_node_behind(cluster, 3)
     chunks: list[Flight] = []
     cluster.intercept = lambda flight: type(flight.message) is not StateChunk or chunks.append(flight) is None
@@ -55,7 +56,7 @@ def test_node_that_is_too_far_behind_installs_a_snapshot(monkeypatch: pytest.Mon
 def test_transfer_survives_lost_and_duplicated_chunks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(transfer, "CHUNK_STREAM_BYTES", 100)
     monkeypatch.setattr(transfer, "BLOCK_ROWS", 3)
-    cluster = ManualCluster(limits=SHORT_LOG_LIMITS)
+    cluster = ScriptedCluster(limits=SHORT_LOG_LIMITS)
     leave_node_behind(cluster, 3)
     chunk_count = 0
 
@@ -80,7 +81,7 @@ def test_source_that_dies_is_replaced(monkeypatch: pytest.MonkeyPatch, chunks: i
     """The source crashes before its first chunk or in mid-transfer. The node catches up without it."""
     monkeypatch.setattr(transfer, "CHUNK_STREAM_BYTES", 100)
     monkeypatch.setattr(transfer, "BLOCK_ROWS", 3)
-    cluster = ManualCluster(limits=SHORT_LOG_LIMITS)
+    cluster = ScriptedCluster(limits=SHORT_LOG_LIMITS)
     leave_node_behind(cluster, 3)
     cluster.heal()
     cluster.cut(2, 3)
@@ -97,7 +98,7 @@ def test_source_that_dies_is_replaced(monkeypatch: pytest.MonkeyPatch, chunks: i
 
 
 def test_two_empty_nodes_do_not_flood_each_other_with_snapshot_requests() -> None:
-    cluster = ManualCluster(nodes=5, limits=SHORT_LOG_LIMITS)
+    cluster = ScriptedCluster(nodes=5, limits=SHORT_LOG_LIMITS)
     leave_node_behind(cluster, 4)
     for node in (4, 5):
         cluster.lose_disk(node)
@@ -121,7 +122,7 @@ def test_two_empty_nodes_do_not_flood_each_other_with_snapshot_requests() -> Non
 
 def test_snapshot_that_arrives_at_a_new_leader_is_ignored() -> None:
     """Node 1 sends a snapshot and crashes. Node 3 gets it while, as leader, it proposes the same slots."""
-    cluster = ManualCluster(limits=SHORT_LOG_LIMITS)
+    cluster = ScriptedCluster(limits=SHORT_LOG_LIMITS)
     client = ManualClient(cluster).open(1)
     client.commit_transfers(1, 2)
     cluster.intercept = lambda flight: type(flight.message) not in (Commit, Heartbeat) and flight.target != 3
@@ -157,14 +158,14 @@ def test_snapshot_that_arrives_at_a_new_leader_is_ignored() -> None:
 
 
 def test_leader_does_not_begin_a_transfer() -> None:
-    cluster = ManualCluster(limits=SHORT_LOG_LIMITS)
+    cluster = ScriptedCluster(limits=SHORT_LOG_LIMITS)
     ManualClient(cluster).open(1)
     cluster.arrive(Flight(2, 1, Chosen(watermark=50, checkpoint=50, entries=[])))
     assert not cluster.replica(1).transfer.active
 
 
 def test_snapshot_does_not_lower_the_promise() -> None:
-    cluster = ManualCluster(limits=SHORT_LOG_LIMITS)
+    cluster = ScriptedCluster(limits=SHORT_LOG_LIMITS)
     leave_node_behind(cluster, 3)
     cluster.run(400)
     promise_before = cluster.replica(3).acceptor.promised
@@ -174,7 +175,7 @@ def test_snapshot_does_not_lower_the_promise() -> None:
 
 
 def test_crash_before_the_snapshot_is_checkpointed_restarts_the_transfer() -> None:
-    cluster = ManualCluster(limits=SHORT_LOG_LIMITS)
+    cluster = ScriptedCluster(limits=SHORT_LOG_LIMITS)
     client = leave_node_behind(cluster, 3)
     cluster.heal()
     cluster.stuck_checkpoints.add(3)
@@ -193,7 +194,7 @@ def test_crash_before_the_snapshot_is_checkpointed_restarts_the_transfer() -> No
 
 
 def test_damaged_chunk_is_rejected() -> None:
-    cluster = ManualCluster(limits=SHORT_LOG_LIMITS)
+    cluster = ScriptedCluster(limits=SHORT_LOG_LIMITS)
     leave_node_behind(cluster, 3)
     damaged_count = 0
 
@@ -217,7 +218,7 @@ def test_damaged_chunk_is_rejected() -> None:
 
 
 def test_chunk_that_the_source_no_longer_holds_is_refused() -> None:
-    cluster = ManualCluster(limits=SHORT_LOG_LIMITS)
+    cluster = ScriptedCluster(limits=SHORT_LOG_LIMITS)
     ManualClient(cluster).open(1).commit_transfers(1, 3)
     cluster.arrive(Flight(2, 1, StateRequest(slot=3, index=4)))
     answer = next(flight.message for flight in cluster.in_flight if type(flight.message) is StateChunk)

@@ -38,7 +38,8 @@ from consensus.protocol.messages.client import Open, Read, ReadItem, Submit
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.topology import Limits
 from consensus.protocol.types import Ballot, NodeId
-from consensus.simulation.manual_cluster import Flight, ManualCluster, Note
+from consensus.simulation.manual_cluster import Flight, Note
+from tests.simulation.scripted_cluster import ScriptedCluster
 from tests.transcripts import shortform
 
 ALICE: Final = b"alice".ljust(16, b".")
@@ -50,12 +51,12 @@ SUMMARY_EVENT_KINDS: Final = ("paxos.leader", "timer.fire", "node.fail", "node.r
 """Events that ``settle`` shows."""
 EFFECT_ORDER: Final = ("event", "capture", "persist", "send", "reply")
 """The order in which the effects of one input are printed. A "capture" is a checkpoint that is due."""
-NODE_COMMANDS: Final[dict[str, Callable[[ManualCluster, NodeId], None]]] = {
-    "crash": ManualCluster.crash,
-    "lose": ManualCluster.lose_disk,
-    "fail": ManualCluster.fail,
-    "recover": ManualCluster.recover,
-    "cut": ManualCluster.isolate,
+NODE_COMMANDS: Final[dict[str, Callable[[ScriptedCluster, NodeId], None]]] = {
+    "crash": ScriptedCluster.crash,
+    "lose": ScriptedCluster.lose_disk,
+    "fail": ScriptedCluster.fail,
+    "recover": ScriptedCluster.recover,
+    "cut": ScriptedCluster.isolate,
 }
 """Commands that only call one method of the cluster, with a node as its argument."""
 
@@ -68,7 +69,7 @@ class Driver:
     """One cluster and its clock. :meth:`run` executes one command and returns its output lines."""
 
     def __init__(self) -> None:
-        self._cluster: ManualCluster | None = None
+        self._cluster: ScriptedCluster | None = None
         self._output: list[str] = []
         self._input_line = ""
         self._is_timer_input = False
@@ -103,7 +104,7 @@ class Driver:
         return self._output
 
     @property
-    def cluster(self) -> ManualCluster:
+    def cluster(self) -> ScriptedCluster:
         if self._cluster is None:
             raise CommandError("a transcript begins with the command: cluster")
         return self._cluster
@@ -240,7 +241,7 @@ class Driver:
 
     def do_cluster(self, args: list[str]) -> None:
         limits = {name: int(value) for name, _, value in (arg.partition("=") for arg in args)}
-        cluster = self._cluster = ManualCluster(limits=Limits(**limits))
+        cluster = self._cluster = ScriptedCluster(limits=Limits(**limits))
         cluster.watch = self._on_note
         for node in cluster.nodes:
             cluster.replica(node).trace_level = 1

@@ -203,7 +203,7 @@ class SteppedCluster(ManualCluster):
 
     # --- moves -------------------------------------------------------------------------
 
-    def deliver(self, name: str, crash: bool = False) -> None:  # type: ignore[override]
+    def deliver(self, name: str, crash: bool = False) -> None:
         sent_message = self.named(name)
         if self.film is not None:
             self.film.received(sent_message.source, sent_message.target, sent_message.message)

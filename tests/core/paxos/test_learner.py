@@ -16,16 +16,17 @@ from consensus.protocol.messages.paxos import (
     Promise,
 )
 from consensus.protocol.types import Ballot
-from consensus.simulation.manual_cluster import Flight, ManualCluster
+from consensus.simulation.manual_cluster import Flight
 from tests.simulation.bank import ManualClient
+from tests.simulation.scripted_cluster import ScriptedCluster
 
 
-def messages_in_flight(cluster: ManualCluster, kind: type) -> list[Flight]:
+def messages_in_flight(cluster: ScriptedCluster, kind: type) -> list[Flight]:
     return [flight for flight in cluster.in_flight if type(flight.message) is kind]
 
 
 def test_learner_takes_part_in_nothing_until_it_is_rebuilt() -> None:
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     client = ManualClient(cluster).open(1)
     cluster.lose_disk(3)
     cluster.isolate(3)
@@ -42,7 +43,7 @@ def test_learner_takes_part_in_nothing_until_it_is_rebuilt() -> None:
 
 
 def test_learner_adopts_the_highest_promise_of_the_others() -> None:
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     cluster.crash(1)
     cluster.run_until(lambda: bool(cluster.leaders))
     ballot = cluster.replica(2).acceptor.promised
@@ -55,7 +56,7 @@ def test_learner_adopts_the_highest_promise_of_the_others() -> None:
 
 def test_heartbeats_from_before_the_disk_loss_do_not_set_the_catch_up_goal() -> None:
     """Otherwise the node would vote again while it lacks a value that it had helped to choose."""
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     client = ManualClient(cluster).open(1)
     old_heartbeats: list[Flight] = []
 
@@ -97,7 +98,7 @@ def test_learner_waits_for_a_candidate_that_holds_its_forgotten_promise() -> Non
     No other node has promised that ballot. If node 3 queried only nodes 1, 4 and 5, it could vote in the old
     ballot again, while node 2 could still win with the forgotten promise.
     """
-    cluster = ManualCluster(nodes=5)
+    cluster = ScriptedCluster(nodes=5)
     ManualClient(cluster).open(1)
     cluster.run(100)
     cluster.isolate(1)
@@ -133,7 +134,7 @@ def test_learner_waits_for_a_candidate_that_holds_its_forgotten_promise() -> Non
 
 
 def test_learner_needs_an_answer_from_every_other_member_even_another_learner() -> None:
-    cluster = ManualCluster(nodes=5)
+    cluster = ScriptedCluster(nodes=5)
     cluster.crash(5)
     cluster.lose_disk(4)
     cluster.restart(4)
@@ -146,7 +147,7 @@ def test_learner_needs_an_answer_from_every_other_member_even_another_learner() 
 
 
 def test_losing_a_majority_of_the_disks_stops_the_cluster_and_is_reported() -> None:
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     ManualClient(cluster).open(1)
     cluster.lose_disk(2)
     cluster.lose_disk(3)
@@ -159,7 +160,7 @@ def test_losing_a_majority_of_the_disks_stops_the_cluster_and_is_reported() -> N
 
 
 def test_replies_to_a_query_from_before_a_restart_are_ignored() -> None:
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     replies: list[Flight] = []
 
     def hold_back_replies(flight: Flight) -> bool:
@@ -182,7 +183,7 @@ def test_replies_to_a_query_from_before_a_restart_are_ignored() -> None:
 
 
 def test_single_member_that_loses_its_disk_stays_a_learner_and_reports_why() -> None:
-    cluster = ManualCluster(nodes=1)
+    cluster = ScriptedCluster(nodes=1)
     cluster.lose_disk(1)
     cluster.restart(1)
     cluster.run(1_000)
@@ -191,7 +192,7 @@ def test_single_member_that_loses_its_disk_stays_a_learner_and_reports_why() -> 
 
 @pytest.mark.parametrize("node", [1, 2, 3])
 def test_rebuilt_node_that_crashes_before_syncing_is_a_learner_again(node: int) -> None:
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     ManualClient(cluster).open(1)
     cluster.lose_disk(node)
     cluster.restart(node)
@@ -206,7 +207,7 @@ def test_rebuilt_node_that_crashes_before_syncing_is_a_learner_again(node: int) 
 
 
 def test_learner_does_not_answer_a_prepare_with_a_promise() -> None:
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     cluster.lose_disk(3)
     cluster.isolate(3)
     cluster.restart(3)
@@ -217,7 +218,7 @@ def test_learner_does_not_answer_a_prepare_with_a_promise() -> None:
 
 
 def test_learner_does_not_wait_for_slots_that_died_with_their_leader() -> None:
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     client = ManualClient(cluster).open(1)
     cluster.lose_disk(3)
     cluster.restart(3)
@@ -237,7 +238,7 @@ def test_learner_does_not_wait_for_slots_that_died_with_their_leader() -> None:
 
 
 def test_former_learner_refuses_a_late_accept_for_a_slot_that_a_later_leader_has_filled() -> None:
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     client = ManualClient(cluster).open(1)
     cluster.intercept = lambda flight: flight.target != 3 or type(flight.message) is not Heartbeat
     cluster.lose_disk(3)
@@ -262,7 +263,7 @@ def test_former_learner_refuses_a_late_accept_for_a_slot_that_a_later_leader_has
 
 def test_promise_does_not_count_for_a_ballot_that_is_used_again_after_a_disk_loss() -> None:
     """Node 4 promises a ballot of node 5, and both forget it."""
-    cluster = ManualCluster(nodes=5)
+    cluster = ScriptedCluster(nodes=5)
     cluster.run(100)
     promises: list[Flight] = []
 

@@ -2,10 +2,10 @@
 
 from consensus.protocol.messages.client import Leads, WhoLeads
 from consensus.simulation.config import topology_of
-from consensus.simulation.manual_cluster import ManualCluster
+from tests.simulation.scripted_cluster import ScriptedCluster
 
 
-def reported_minority(cluster: ManualCluster, node: int) -> tuple[int, ...]:
+def reported_minority(cluster: ScriptedCluster, node: int) -> tuple[int, ...]:
     """The members that ``node`` can reach if it reports a lost majority to a client; otherwise ``()``."""
     connection = 90 + node  # a separate client connection for each node
     cluster.request(node, WhoLeads(), connection=connection)
@@ -13,7 +13,7 @@ def reported_minority(cluster: ManualCluster, node: int) -> tuple[int, ...]:
     return cluster.replies(connection, Leads)[-1].minority
 
 
-def partition_off(cluster: ManualCluster, *nodes: int) -> None:
+def partition_off(cluster: ScriptedCluster, *nodes: int) -> None:
     """Cut the links between ``nodes`` and the rest of the cluster."""
     for node in nodes:
         for other_node in cluster.nodes:
@@ -22,7 +22,7 @@ def partition_off(cluster: ManualCluster, *nodes: int) -> None:
 
 
 def test_isolated_node_reports_a_lost_majority_after_its_elections_fail() -> None:
-    cluster = ManualCluster(topology=topology_of(3, accounts=10, balance=100))
+    cluster = ScriptedCluster(topology=topology_of(3, accounts=10, balance=100))
     cluster.run(300)
     partition_off(cluster, 1)
     cluster.run(450)
@@ -36,7 +36,7 @@ def test_isolated_node_reports_a_lost_majority_after_its_elections_fail() -> Non
 
 
 def test_two_isolated_nodes_of_five_report_both_as_the_minority() -> None:
-    cluster = ManualCluster(topology=topology_of(5, accounts=10, balance=100))
+    cluster = ScriptedCluster(topology=topology_of(5, accounts=10, balance=100))
     cluster.run(300)
     partition_off(cluster, 1, 2)
     cluster.run(3_000)
@@ -45,7 +45,7 @@ def test_two_isolated_nodes_of_five_report_both_as_the_minority() -> None:
 
 
 def test_a_failover_never_looks_like_a_lost_majority() -> None:
-    cluster = ManualCluster(topology=topology_of(3, accounts=10, balance=100))
+    cluster = ScriptedCluster(topology=topology_of(3, accounts=10, balance=100))
     cluster.run(300)
     partition_off(cluster, 1)
     for _ in range(80):

@@ -12,9 +12,10 @@ from consensus.protocol.messages.records import LearnerMark, MemberLife, Record,
 from consensus.protocol.types import Ballot
 from consensus.simulation.config import topology_of
 from consensus.simulation.disk import Disk
-from consensus.simulation.manual_cluster import Flight, ManualCluster
+from consensus.simulation.manual_cluster import Flight
 from consensus.simulation.node import Clock, SimNode
 from consensus.storage.segments import SegmentHeadState
+from tests.simulation.scripted_cluster import ScriptedCluster
 
 TOPOLOGY = topology_of(nodes=3, accounts=10, balance=100)
 FIRST_BALLOT = Ballot(1, 1)
@@ -110,7 +111,7 @@ def test_replacement_waits_until_every_member_has_recorded_its_life() -> None:
 REPLACEMENT = 15
 
 
-class ReplacingFive(ManualCluster):
+class ReplacingFive(ScriptedCluster):
     """Node 5 runs on beside its replacement. A member sends to the replacement once it knows that life."""
 
     def __init__(self) -> None:

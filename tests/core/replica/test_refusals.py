@@ -11,9 +11,9 @@ from consensus.protocol.messages.txn import MOVED
 from consensus.protocol.topology import Limits
 from consensus.protocol.types import BALLOT_NONE
 from consensus.simulation.config import topology_of
-from consensus.simulation.manual_cluster import ManualCluster
 from tests.core.replica.leading import ALICE, pay
 from tests.mutations import callers
+from tests.simulation.scripted_cluster import ScriptedCluster
 
 OWNER, OTHER = 1, 2
 """The connections of the session's owner, and of another process."""
@@ -24,7 +24,7 @@ def payment(serial, number=1):
 
 
 def new_bank(limits=None):
-    bank = ManualCluster(topology=topology_of(3, accounts=10, balance=100, limits=limits, clusters=2))
+    bank = ScriptedCluster(topology=topology_of(3, accounts=10, balance=100, limits=limits, clusters=2))
     bank.request(1, Open(ALICE))
     bank.run(50)
     return bank

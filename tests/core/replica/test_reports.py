@@ -15,9 +15,9 @@ from consensus.protocol.messages.paxos import Accept, Accepted, Heartbeat, Prepa
 from consensus.protocol.topology import Limits
 from consensus.protocol.types import KEPT_PREFIX, Ballot, TxId
 from consensus.simulation.config import topology_of
-from consensus.simulation.manual_cluster import ManualCluster
 from tests.core.replica.leading import ALICE, BOB, CONNECTION, LATER_BALLOT, LeaderHarness, pay
 from tests.simulation.bank import ManualClient
+from tests.simulation.scripted_cluster import ScriptedCluster
 
 KEPT = KEPT_PREFIX.ljust(16, b"k")
 
@@ -224,7 +224,7 @@ def test_a_prepare_from_the_coordinators_first_slot_takes_its_lock():
     assert set(node.replica.machine.state.cross.locks) == {3}
 
 
-class RealRules(ManualCluster):
+class RealRules(ScriptedCluster):
     policy = Scheduler
 
 

@@ -14,8 +14,8 @@ from consensus.protocol.messages.entries import Batch, Item, MoveDrop, MoveFlip,
 from consensus.protocol.messages.paxos import HELD, TRACED, UNTRACED
 from consensus.protocol.types import KEPT_PREFIX, TxId
 from consensus.simulation.config import topology_of
-from consensus.simulation.manual_cluster import ManualCluster
 from tests.core.replica.leading import ALICE, LeaderHarness, pay
+from tests.simulation.scripted_cluster import ScriptedCluster
 
 KEPT_SESSION = KEPT_PREFIX.ljust(16, b"k")
 TOPOLOGY = topology_of(nodes=3, accounts=10, balance=100, clusters=3)
@@ -168,7 +168,7 @@ def test_former_leader_does_not_report_its_predecessor_as_silent():
 
     Its election events must not name node 2 as the leader that fell silent.
     """
-    cluster = ManualCluster()
+    cluster = ScriptedCluster()
     cluster.run(50)
     cluster.campaign(2)
     cluster.run_until(lambda: cluster.leaders == [2])
