@@ -83,12 +83,9 @@ class Transfers:
 
 
 class Traffic:
-    """The communities of a set of accounts, and the transfers among them.
+    """The communities of a set of accounts, and the transfers among them."""
 
-    ``inside`` is the share of transfers inside a community; None selects the default for ``kind``.
-    """
-
-    def __init__(self, kind: str, accounts: int, seed: int, *, inside: float | None = None) -> None:
+    def __init__(self, kind: str, accounts: int, seed: int) -> None:
         if kind not in KINDS:
             raise LoadError(f"traffic {kind!r:.40} is none of {', '.join(KINDS)}")
         if accounts < 2:
@@ -96,8 +93,7 @@ class Traffic:
         self.kind = kind
         self.accounts = accounts
         self._rng = np.random.default_rng([seed % SEED_MODULUS, KINDS.index(kind)])
-        default_inside_share = LFR_INSIDE_SHARE if kind == "lfr" else INSIDE_SHARE
-        self._inside_share = default_inside_share if inside is None else inside
+        self._inside_share = LFR_INSIDE_SHARE if kind == "lfr" else INSIDE_SHARE
         self.community: NDArray[np.int32] = self._assign_communities()
         rank = self._rng.permutation(accounts) + 1
         # An account's activity is its weight when a payer or payee is picked.

@@ -62,7 +62,7 @@ class _Session:
 class Bench:
     """A bank with ``clients`` transfers in flight, ``cross_pct`` percent of them across clusters."""
 
-    def __init__(self, topology: Topology, clients: int, cross_pct: float, seed: int = 1) -> None:
+    def __init__(self, topology: Topology, clients: int, cross_pct: float) -> None:
         self.topology = topology
         self.now_us = 1_000_000
         self.committed = 0
@@ -73,7 +73,7 @@ class Bench:
         self.spent_ns: dict[NodeId, int] = defaultdict(int)
         self._cross_share = cross_pct / 100
         self._clients = clients
-        self._rng = random.Random(seed)
+        self._rng = random.Random(1)
         # The frames that each node receives in the next round, as (sender, frame).
         self._inbox: dict[NodeId, list[tuple[NodeId, bytes]]] = defaultdict(list)
         self._client_requests: dict[NodeId, list[Message]] = defaultdict(list)

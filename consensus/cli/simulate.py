@@ -34,22 +34,14 @@ from consensus.supervisor.temporary_bank import to_stderr
 PROGRESS_EVERY_STATES = 100_000
 PROGRESS_EVERY_SEEDS = 100
 RANDOM_START_MAX = 10**9
+BOARD_SCOPES = [*exhaustive.SCOPES, TWO_PHASE_COMMIT_SCOPE]
+MODEL_SCOPES = [*LOG_SCOPES, *waiting.SCOPES, *seal_search.SCOPES, *list_search.SCOPES]
 SCOPE_GROUPS = {
     "abstract-log": [*LOG_SCOPES],
     "waiting": [*waiting.SCOPES],
     "seals": [*seal_search.SCOPES, *list_search.SCOPES],
     # ``ballots`` comes last, since nobody has seen it end.
-    "all": sorted(
-        [
-            *LOG_SCOPES,
-            *waiting.SCOPES,
-            *seal_search.SCOPES,
-            *list_search.SCOPES,
-            *exhaustive.SCOPES,
-            TWO_PHASE_COMMIT_SCOPE,
-        ],
-        key="ballots".__eq__,
-    ),
+    "all": sorted([*MODEL_SCOPES, *BOARD_SCOPES], key="ballots".__eq__),
 }
 type LinkToMoves = Callable[[dict[str, str], list[str], str], str]
 """Returns the URL of a board on which the given moves are made, and which offers the given next move."""
@@ -104,15 +96,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--scenario", choices=SCENARIOS, help="inject one kind of fault instead of a mix")
     what_to_run.add_argument(
         "--exhaustive",
-        choices=(
-            *exhaustive.SCOPES,
-            TWO_PHASE_COMMIT_SCOPE,
-            *LOG_SCOPES,
-            *waiting.SCOPES,
-            *seal_search.SCOPES,
-            *list_search.SCOPES,
-            *SCOPE_GROUPS,
-        ),
+        choices=(*BOARD_SCOPES, *MODEL_SCOPES, *SCOPE_GROUPS),
         help="search every interleaving of a small bank, without seeds",
     )
     parser.add_argument(

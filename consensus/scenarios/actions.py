@@ -22,6 +22,7 @@ from consensus.scenarios.target_bank import TargetBank
 from consensus.trace.balances import Absence, Change
 from consensus.trace.balances import names as node_names
 from consensus.trace.words import in_words
+from consensus.wording import numbered
 
 WAIT_S: Final = 15.0
 """How long a step waits for something to happen, such as the election of a new leader."""
@@ -408,19 +409,12 @@ def _check_outcome(result: TxResult, outcomes: list[str], reason: str = "") -> s
     return describe_outcome(result)
 
 
-def join_numbers(numbers: Sequence[int]) -> str:
-    *head, tail = map(str, numbers)
-    return f"{', '.join(head)} and {tail}" if head else tail
-
-
 def _node_phrase(nodes: Sequence[NodeId], verb: str) -> str:
     return f"{node_names(nodes)} {verb.replace('was ', 'were ') if len(nodes) > 1 else verb}"
 
 
 def describe_outcome(result: TxResult) -> str:
-    clusters = sorted(set(result.clusters))
-    noun = "clusters" if len(clusters) > 1 else "cluster"
-    clusters_text = f" in {noun} {join_numbers(clusters)}" if clusters else ""
+    clusters_text = f" in {numbered('cluster', result.clusters)}" if result.clusters else ""
     reason_text = f": {in_words(result.reason)}" if result.reason else ""
     return f"{result.outcome} after {result.latency_ms:.1f} ms{clusters_text}{reason_text}"
 

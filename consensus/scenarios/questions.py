@@ -13,7 +13,7 @@ from consensus.client.admin_client import AdminClient, leaders_in
 from consensus.client.errors import OperatorError
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId, NodeId
-from consensus.scenarios.actions import LATEST_TRANSFER, Actions, describe_outcome, join_numbers
+from consensus.scenarios.actions import LATEST_TRANSFER, Actions, describe_outcome
 from consensus.scenarios.checking import (
     APART,
     FINAL,
@@ -36,6 +36,7 @@ from consensus.scenarios.steps import (
 from consensus.trace.balances import names as node_names
 from consensus.trace.balances import why_balance
 from consensus.trace.words import explained
+from consensus.wording import listed
 
 REPORT_TIMEOUT_S: Final = 1.0
 FINAL_OUTCOMES: Final = ("committed", "aborted")
@@ -129,7 +130,7 @@ class Questions:
         for cluster in self._topology.clusters:
             colocated = [partner for partner in partners if homes.get(partner) == cluster.id]
             if colocated:
-                partner_groups.append(f"{join_numbers(colocated)} in cluster {cluster.id}")
+                partner_groups.append(f"{listed(colocated)} in cluster {cluster.id}")
         return (
             f"Account {account} is in cluster {homes[account]}. It trades with {', '.join(partner_groups)}."
         )

@@ -45,15 +45,15 @@ from consensus.protocol.messages.client import (
 )
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.topology import Cluster
-from consensus.protocol.types import ZERO_PREFIX, AccountId, ClusterId, NodeId
+from consensus.protocol.types import ZERO_PREFIX, AccountId, ClusterId, NodeId, payer_of
 from consensus.simulation.client_requests import ClientRequests, Habits
 from consensus.simulation.invariants import Checker, Violation
+from consensus.simulation.node import FAR_US
 from consensus.simulation.seeded_random import SeededRandom
 
 RETRY_QUEUE_MAX: Final = 64
 SOON_US: Final = 5_000
 """Delay before resending a transaction whose accounts are migrating."""
-FAR_US: Final = 1 << 60
 
 LONG_AGO_US: Final = -(1 << 60)
 
@@ -423,7 +423,7 @@ class SimClient:
             tx.resolving = True
             if tx.bulk is None:
                 tx.has_strayed = True
-                tx.place = self._routes.place_of(payer_of(tx.item))
+                tx.place = self._routes.place_of(payer_of(tx.item.legs))
             tx.again_us = self._next_resend_us = now_us
 
     def _open_session_in(self, place: Place, now_us: int, frames: list[Frame]) -> None:
@@ -475,7 +475,7 @@ class SimClient:
                 last_initial, last = self._routes.last_initial, self.checker.whole.last_acknowledged
                 generate = partial(generator.generate_for_newcomers, last_initial=last_initial, last=last)
             item = generate(self._next_number - 1, now_us)
-        return Transaction(item, now_us, now_us, self._routes.place_of(payer_of(item)))
+        return Transaction(item, now_us, now_us, self._routes.place_of(payer_of(item.legs)))
 
     def _new_bulk(self, now_us: int) -> Transaction:
         """Generate a bulk, for the cluster that is believed to own its first sender.
@@ -568,7 +568,7 @@ class SimClient:
         bulks = [tx.bulk for tx in to_submit if tx.bulk is not None]
         messages += [msgspec.structs.replace(bulk, settled_below=self._settled_below) for bulk in bulks]
         if to_resolve:
-            payers = tuple([payer_of(item) for item in to_resolve])
+            payers = tuple([payer_of(item.legs) for item in to_resolve])
             numbers = [item.number for item in to_resolve]
             only_here = tuple([number for number in numbers if not self._open_by_number[number].has_strayed])
             messages.append(ResolveRequest(self.session, numbers, payers, only_here=only_here))
@@ -724,19 +724,10 @@ class SimClient:
             self._next_resend_us = min(self._next_resend_us, tx.again_us)
             if message.reason == Refusal.WRONG_OWNER:
                 tx.has_strayed = True
-                owner = self._routes.place_of(payer_of(tx.item))
+                owner = self._routes.place_of(payer_of(tx.item.legs))
                 if owner is not place:
                     tx.place = owner
                 else:
                     # The account is migrating, or its owner is unknown: try one cluster after the other.
                     places = list(self._routes.places.values())
                     tx.place = places[(places.index(place) + 1) % len(places)]
-
-
-def payer_of(item: Item) -> AccountId:
-    """The first debited account. Falls back to the first account, or to 0 if there are no legs."""
-    legs = item.legs  # a flat tuple of (account, delta) pairs
-    for delta_index in range(1, len(legs), 2):
-        if legs[delta_index] < 0:
-            return legs[delta_index - 1]
-    return legs[0] if legs else 0

@@ -8,6 +8,7 @@ from concurrent.futures import ProcessPoolExecutor
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from functools import partial
 from pathlib import Path
+from traceback import walk_tb
 from typing import Any, Final
 
 import msgspec
@@ -455,9 +456,5 @@ def _steps_per_second(runs: list[Run]) -> int:
 
 
 def _assertion_location(error: AssertionError) -> str:
-    traceback = error.__traceback__
-    while traceback is not None and traceback.tb_next is not None:
-        traceback = traceback.tb_next
-    if traceback is None:
-        return "somewhere"
-    return f"{traceback.tb_frame.f_code.co_qualname} in {traceback.tb_frame.f_globals.get('__name__', '?')}"
+    *_, (frame, _) = walk_tb(error.__traceback__)
+    return f"{frame.f_code.co_qualname} in {frame.f_globals.get('__name__', '?')}"

@@ -2,8 +2,7 @@
 
 import importlib
 from collections.abc import Iterator
-from contextlib import contextmanager
-from types import ModuleType
+from contextlib import ExitStack, contextmanager
 from typing import Final
 
 from consensus.simulation.seeded_random import SeededRandom
@@ -66,14 +65,10 @@ def draw_small_limits(draws: SeededRandom) -> dict[str, int]:
 
 @contextmanager
 def tightened(values: dict[str, int]) -> Iterator[None]:
-    originals: list[tuple[ModuleType, str, int]] = []
-    try:
+    with ExitStack() as stack:
         for name, value in values.items():
             module_name, attribute = name.split(":")
             module = importlib.import_module(module_name)
-            originals.append((module, attribute, getattr(module, attribute)))
+            stack.callback(setattr, module, attribute, getattr(module, attribute))
             setattr(module, attribute, value)
         yield
-    finally:
-        for patched_module, attribute, original_value in originals:
-            setattr(patched_module, attribute, original_value)

@@ -11,7 +11,6 @@ The trace format has short keys: ``k`` is the kind of event, ``n`` the node, ``s
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from functools import partial
 from itertools import islice
 from pathlib import Path
 from typing import Any, Final, Protocol
@@ -108,7 +107,7 @@ class Tracer:
                     self._slot_traces[node.id].note_traced_transaction(fields["s"], _TRACE_LEVEL)
                 elif kind == "tx.submit":
                     self._submitted_at_us.setdefault((node.id, fields["tx"]), world.now_us)
-                self._write_event(node.id, kind, min_level=0, fields=fields)
+                self._write_event(node.id, kind, fields)
         if world.now_us >= self._next_status_us:
             self._next_status_us = world.now_us + WINDOW_US
             self._write_statuses(world.nodes.values())
@@ -120,7 +119,7 @@ class Tracer:
                 tx = str(TxId(message.session, number))
                 if self._submitted_at_us.pop((node, tx), None) is not None:
                     refusal = {"tx": tx, "outcome": "refused", "why": Refusal(message.reason).name.lower()}
-                    self._write_event(node, "tx.reply", min_level=0, fields=refusal)
+                    self._write_event(node, "tx.reply", refusal)
         if not isinstance(message, Replies):
             return
         for number, outcome in zip(message.numbers, message.outcomes, strict=True):
@@ -135,7 +134,7 @@ class Tracer:
                     "s": outcome.slot,
                     "b": list(outcome.ballot),
                 }
-                self._write_event(node, "tx.reply", min_level=0, fields=fields)
+                self._write_event(node, "tx.reply", fields)
 
     def sent(
         self, world: TracedWorld, source: NodeId, to: NodeId, data: bytes, message: Message, lost: bool
@@ -192,14 +191,12 @@ class Tracer:
     def mark(self, world: TracedWorld, text: str) -> None:
         self._now_us = world.now_us
         self._write_process_changes(world)
-        self._write_event(_WHOLE_BANK, "mark", min_level=0, fields={"text": text})
+        self._write_event(_WHOLE_BANK, "mark", {"text": text})
 
     def violated(self, world: TracedWorld, name: str, detail: str) -> None:
         """Trace a broken invariant. This is the last event of a failing run."""
         self._now_us = world.now_us
-        self._write_event(
-            _WHOLE_BANK, "check", min_level=0, fields={"name": name, "ok": False, "detail": detail[:500]}
-        )
+        self._write_event(_WHOLE_BANK, "check", {"name": name, "ok": False, "detail": detail[:500]})
 
     # --- writing ---------------------------------------------------------------------------
 
@@ -232,7 +229,7 @@ class Tracer:
         tx_ids = [str(TxId(row.session, row.number)) for row in islice(rows, TX_MAX)]
         subjects = [{"tx": tx} for tx in tx_ids] or list(batch_fields(message).values())
         for subject in subjects or [{}]:
-            self._write_event(reporter, kind, min_level=0, fields={**fields, **subject})
+            self._write_event(reporter, kind, {**fields, **subject})
 
     def _write_process_changes(self, world: TracedWorld) -> None:
         """Write which processes have started or crashed since the last step."""
@@ -243,15 +240,17 @@ class Tracer:
                 continue
             if traced_life is not None:
                 del self._life_by_node[node.id]
-                self._write_event(node.id, "node.down", min_level=0, fields={})
+                self._write_event(node.id, "node.down", {})
             if current_life is not None:
                 self._life_by_node[node.id] = current_life
                 self._begin_process(node.id)
-                self._write_event(node.id, "node.up", min_level=0, fields={})
+                self._write_event(node.id, "node.up", {})
                 self._write_statuses([node])  # what it has recovered from its disk
 
     def _begin_process(self, node: NodeId) -> None:
-        write = partial(self._write_event, node)
+        def write(kind: str, min_level: int, fields: Mapping[str, Any], ts: int) -> int:
+            return self._write_event(node, kind, fields, ts)
+
         others = tuple(member for member in self._cluster_by_node[node].members if member != node)
         self._slot_traces[node] = SlotTrace(node, others, write, _ignore_dropped, self)
         self._slot_traces[node].set_watcher_level(_TRACE_LEVEL)
@@ -264,18 +263,10 @@ class Tracer:
                 continue
             status = inspect.status(node.replica)
             nodes[str(node.id)] = {name: status[name] for name in trace.NODE_STATUS if name in status}
-        self._write_event(
-            _WHOLE_BANK, "agg", min_level=0, fields={"window": WINDOW_US // 1_000, "nodes": nodes}
-        )
+        self._write_event(_WHOLE_BANK, "agg", {"window": WINDOW_US // 1_000, "nodes": nodes})
 
-    def _write_event(
-        self, node: NodeId, kind: str, min_level: int, fields: Mapping[str, Any], ts: int = 0
-    ) -> int:
-        """Write an event, and return its sequence number on ``node``.
-
-        ``ts`` is the event's time; 0 means now. ``min_level`` is ignored: it exists because SlotTrace and
-        ElectionTrace pass the lowest trace level at which the event is wanted.
-        """
+    def _write_event(self, node: NodeId, kind: str, fields: Mapping[str, Any], ts: int = 0) -> int:
+        """Write an event of the time ``ts`` (0 means now), and return its sequence number on ``node``."""
         # More keys of the format: inc is the incarnation, cl the cluster, and ns the node's sequence number.
         event: dict[str, Any] = {"k": kind, "n": node, "inc": 1, "ts": ts or self.wall_us()}
         if node != _WHOLE_BANK:

@@ -65,11 +65,8 @@ State = tuple[int, int, int]
 class CommitSearch(BreadthFirstSearch[State]):
     _violation = BrokenError
 
-    def __init__(
-        self, on_progress: Callable[[Found], None] = lambda result: None, budget: Budget = BUDGET
-    ) -> None:
+    def __init__(self, on_progress: Callable[[Found], None] = lambda result: None) -> None:
         super().__init__(NAME, on_progress)
-        self._budget = budget
         self._node_states: list[NodeState] = []
         self._node_state_ids: dict[object, int] = {}
         self._transitions: dict[tuple[int, Step], Transition] = {}
@@ -86,13 +83,13 @@ class CommitSearch(BreadthFirstSearch[State]):
         *node_state_ids, sent_mask = state
         for node_state_id in node_state_ids:
             node, _, used, _ = self._node_states[node_state_id]
-            may_restart = used.restarts < self._budget.restarts
+            may_restart = used.restarts < BUDGET.restarts
             for message_id in bits(sent_mask):
                 _, target, _ = self._messages[message_id]
                 if target == node:
                     for crash in (False, True) if may_restart else (False,):
                         yield Step(node, message_id, crash)
-            if used.waits < self._budget.waits:
+            if used.waits < BUDGET.waits:
                 yield Step(node, "wait", crash=False)
             if may_restart:
                 yield Step(node, "restart", crash=False)

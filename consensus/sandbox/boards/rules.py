@@ -6,7 +6,7 @@ same rules in simulated runs.
 """
 
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from typing import Any, Final, NamedTuple
 
 from consensus.sandbox.boards.unsafe import (
@@ -50,32 +50,21 @@ class Rule(NamedTuple):
     is_about_reads: bool = False
 
 
-class _UndoablePatch:
-    """Replaces attributes, like pytest's ``monkeypatch``, and can restore them. Implements :class:`Patch`."""
-
-    def __init__(self) -> None:
-        self._originals: list[tuple[Any, str, Any]] = []
+class _UndoablePatch(ExitStack):
+    """Replaces attributes, like pytest's ``monkeypatch``, until it is left. Implements :class:`Patch`."""
 
     def setattr(self, target: Any, name: str, value: Any) -> None:
-        self._originals.append((target, name, getattr(target, name)))
+        self.callback(setattr, target, name, getattr(target, name))
         setattr(target, name, value)
-
-    def undo(self) -> None:
-        while self._originals:
-            target, name, original = self._originals.pop()
-            setattr(target, name, original)
 
 
 @contextmanager
 def switched_off(rule: str) -> Iterator[None]:
     """Switch off the named rule during the block; an empty name leaves every rule on."""
-    patch = _UndoablePatch()
-    if rule:
-        RULES[rule].switch_off(patch)
-    try:
+    with _UndoablePatch() as patch:
+        if rule:
+            RULES[rule].switch_off(patch)
         yield
-    finally:
-        patch.undo()
 
 
 PAXOS_PAPER: Final = "Lamport, Paxos Made Simple"
