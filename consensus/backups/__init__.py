@@ -9,4 +9,5 @@ Start at ``backup.save`` and ``restoring.restore``, which tell their steps in or
     checking.py        verifies all of these, without a bank
     folding.py         adapts the states to a bank that has other clusters
     given_ids.py       keeps the ids of the accounts that were opened after the backup
+    progress.py        reports progress every few seconds
 """

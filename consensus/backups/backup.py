@@ -7,16 +7,16 @@ undecided at the cut. The backup also holds the history up to that cut (``backup
 
 import asyncio
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from consensus.backups import backup_archive, backup_file, backup_history, folding, site_books
 from consensus.backups.backup_file import Backup, BackupError, Contents, Cut, TornError
+from consensus.backups.progress import Report
 from consensus.client.admin_client import AdminClient
 from consensus.client.operator import CALL_TIMEOUT_S
-from consensus.core.replica.transfer import CHUNK_STREAM_BYTES
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import ClusterId, NodeId, Slot, majority
 from consensus.supervisor.consistent_cut import POLL_S, take_cut
@@ -29,8 +29,6 @@ CUTS_AHEAD: Final = 100
 Audits take their cuts from the same sequence. With the very next number, an audit might take that cut before
 the nodes have been told to capture their state at it.
 """
-
-type Report = Callable[[str], None]
 
 
 class Saved(NamedTuple):
@@ -173,9 +171,8 @@ def _prove(
     """
     name, states = "the state that the nodes sent", {}
     for own, stream in streams.items():
-        starts = range(0, len(stream), CHUNK_STREAM_BYTES)
         try:
-            states[own] = backup_file.decode_state((stream[i : i + CHUNK_STREAM_BYTES] for i in starts), name)
+            states[own] = backup_file.decode_state([stream], name)
         except ValueError as error:
             raise BackupError(f"{name} is damaged: {error}. {path} was not written") from error
     contents = Contents(metadata, cut, states)

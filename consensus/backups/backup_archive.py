@@ -69,10 +69,9 @@ class Archive:
         with self.reporting_damage():
             return self._zip.getinfo(member).file_size
 
-    def pieces(self, member: str, piece_bytes: int = PIECE_BYTES) -> Iterator[bytes]:
-        """Yield the content of ``member`` in pieces. Each piece but the last has ``piece_bytes``."""
+    def pieces(self, member: str) -> Iterator[bytes]:
         with self.reporting_damage(), self._zip.open(member) as file:
-            while piece := file.read(piece_bytes):
+            while piece := file.read(PIECE_BYTES):
                 yield piece
 
     def lines(self, member: str) -> Iterator[bytes]:

@@ -17,7 +17,7 @@ from consensus.backups.backup_archive import BackupError as BackupError
 from consensus.client.errors import OperatorError
 from consensus.core.bank import audit
 from consensus.core.bank.state import BankState
-from consensus.core.replica.transfer import CHUNK_STREAM_BYTES, StateReader
+from consensus.core.replica.transfer import StateReader
 from consensus.protocol.messages.control import FEATURE_LEVEL
 from consensus.protocol.messages.rows import meta_number
 from consensus.protocol.topology import Topology
@@ -157,10 +157,7 @@ def contents_of(archive: Archive) -> Contents:
             raise ValueError("it lacks the heir of a retired cluster")
         if sum(map(archive.size, members.values())) > STATES_BYTES_MAX:
             raise ValueError(f"its states unpack to more than {STATES_BYTES_MAX >> 30} GiB")
-        states = {
-            own: decode_state(archive.pieces(member, CHUNK_STREAM_BYTES), archive.name)
-            for own, member in members.items()
-        }
+        states = {own: decode_state(archive.pieces(member), archive.name) for own, member in members.items()}
     return Contents(metadata, cut, states)
 
 

@@ -5,16 +5,16 @@ of its parts. One part of each cluster is in memory at a time.
 """
 
 import asyncio
-import time
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 from msgspec.structs import replace
 
 from consensus.backups.backup_archive import Archive, BackupError, Draft
 from consensus.backups.backup_file import Cut
+from consensus.backups.progress import Report, throttled
 from consensus.client.admin_client import AdminClient
 from consensus.client.errors import OperatorError
 from consensus.client.history import Missing, Replicas, Source, replicas_in
@@ -23,7 +23,7 @@ from consensus.history.blocks import Block, Sealed, checked
 from consensus.history.holdings import CAUSES, Cause, Holdings, Span, common, widest
 from consensus.history.parcels import Inventory, Parcel
 from consensus.history.times import Times, merged
-from consensus.protocol.types import ClusterId, NodeId, Slot, majority
+from consensus.protocol.types import ClusterId, Slot, majority
 from consensus.storage.history import FILE_BYTES_MAX
 
 _PREFIX: Final = "history"
@@ -33,25 +33,11 @@ PART_BYTES = FILE_BYTES_MAX
 CHUNK_BYTES = 200_000
 PATIENCE_S: Final = 10.0
 """How long a backup waits for nodes that may have the only copy of some slots."""
-STORE_TIMEOUT_S: Final = 120.0
-PROGRESS_S: Final = 2.0
 LEAVE_OUT: Final = "To do without the history, add --no-history"
 
-type Report = Callable[[str], None]
-
-
-class _Progress:
-    """Reports the share that is done, every few seconds."""
-
-    def __init__(self, report: Report, text: str, total: int) -> None:
-        self._report, self._text, self._total = report, text, total
-        self._done, self._reported_s = 0, time.monotonic()
-
-    def advance(self, amount: int) -> None:
-        self._done += amount
-        if time.monotonic() - self._reported_s >= PROGRESS_S:
-            self._reported_s = time.monotonic()
-            self._report(f"{self._text}: {100 * self._done // max(1, self._total)} %.")
+type Inventories = dict[ClusterId, Inventory]
+type Store = Callable[..., Awaitable[list[Any]]]
+"""Sends a command of a restore's upload to the nodes of one cluster, and returns their replies."""
 
 
 def _member(cluster: ClusterId, part: Span) -> str:
@@ -70,9 +56,8 @@ async def save(
     history meanwhile.
     """
     report("The clusters send their history.")
-    progress = _Progress(report, "The history is being saved", sum(last_slots.values()))
     copies = {
-        own: asyncio.create_task(_save_cluster(fleet, own, last, cut, draft, progress, report))
+        own: asyncio.create_task(_save_cluster(fleet, own, last, cut, draft, report))
         for own, last in last_slots.items()
     }
     try:
@@ -84,13 +69,7 @@ async def save(
 
 
 async def _save_cluster(
-    fleet: AdminClient,
-    own: ClusterId,
-    last: Slot,
-    cut: Cut,
-    draft: Draft,
-    progress: _Progress,
-    report: Report,
+    fleet: AdminClient, own: ClusterId, last: Slot, cut: Cut, draft: Draft, report: Report
 ) -> Inventory:
     # The connections are the fleet's, and hold its claim, so they are not closed here.
     replicas = replicas_in(fleet.topology, Source(cut.bank or None, cut.incarnation, own), fleet.operator)
@@ -99,7 +78,7 @@ async def _save_cluster(
     parts: list[Span] = []
     blocks: list[Sealed] = []
     causes: set[Cause] = set()
-    size = 0
+    progress, size = throttled(report), 0
 
     def end_part() -> None:
         nonlocal size
@@ -118,7 +97,7 @@ async def _save_cluster(
             size += len(blocks[-1].data)
         if size >= PART_BYTES or isinstance(each, Missing):
             end_part()
-        progress.advance(each.span.last - each.span.first + 1)
+        progress(f"The history of cluster {own} is being saved: {100 * each.span.last // last} %.")
     end_part()
     for cause in sorted(causes):
         report(f"The history of cluster {own} has a gap: {CAUSES[cause]}.")
@@ -168,7 +147,7 @@ def verify_all_else(archive: Archive) -> None:
     archive.verify(lambda member: not member.startswith(_PREFIX))
 
 
-def inventories_in(archive: Archive) -> dict[ClusterId, Inventory]:
+def inventories_in(archive: Archive) -> Inventories:
     """Verify the history in a backup against its checksums, and return each cluster's table of contents.
 
     The result is empty if the backup has no history.
@@ -195,20 +174,13 @@ def _blocks(archive: Archive, own: ClusterId, part: Span) -> list[Sealed]:
 
 
 async def upload(
-    fleet: AdminClient,
-    archive: Archive,
-    own: ClusterId,
-    state: BankState,
-    inventories: Mapping[ClusterId, Inventory],
-    id: str,
-    nodes: Collection[NodeId],
-    report: Report,
+    store: Store, archive: Archive, own: ClusterId, state: BankState, inventories: Inventories, report: Report
 ) -> None:
-    """Send the history of cluster ``own``, and those of the retired clusters in ``state``, to ``nodes``.
+    """Send the history of cluster ``own``, and those of the retired clusters in ``state``, to its nodes.
 
-    The nodes must already have received ``state`` under the ``id`` of the restore.
+    The nodes must already have received ``state``.
     """
-    send = partial(_upload_log, fleet, archive, id, nodes, report)
+    send = partial(_upload_log, store, archive, report)
     # A state without a log is at ``folding.EMPTY_LOG_SLOT``, and that slot must not pass for a gap.
     blocks = [] if state.origin.last_inherited_slot() else [Sealed.of(Block.empty(Span(1, state.slot)))]
     await send(own, Parcel(inventories.get(own, Inventory([], {}, Times())), blocks))
@@ -218,33 +190,26 @@ async def upload(
             await send(retired.cluster, Parcel(filled, [], retired.cluster))
 
 
-async def _upload_log(
-    fleet: AdminClient,
-    archive: Archive,
-    id: str,
-    nodes: Collection[NodeId],
-    report: Report,
-    own: ClusterId,
-    first: Parcel,
-) -> None:
+async def _upload_log(store: Store, archive: Archive, report: Report, own: ClusterId, first: Parcel) -> None:
     inventory = first.inventory
 
     async def send(blocks: list[Sealed]) -> Slot:
         data = msgspec.msgpack.encode(replace(first, blocks=blocks))
         for offset in range(0, len(data), CHUNK_BYTES):
             end = offset + CHUNK_BYTES
-            chunk = {"id": id, "offset": offset, "data": data[offset:end], "last": end >= len(data)}
-            replies = await asyncio.gather(
-                *(fleet.call(node, "restore_history", timeout_s=STORE_TIMEOUT_S, **chunk) for node in nodes)
+            replies = await store(
+                "restore_history", offset=offset, data=data[offset:end], last=end >= len(data)
             )
         return min(int(reply["dropped"]) for reply in replies)
 
-    progress = _Progress(report, f"The nodes receive the history of cluster {own}", len(inventory.parts))
+    progress = throttled(report)
     try:
         dropped = await send(first.blocks)
-        for part in inventory.parts:
+        for done, part in enumerate(inventory.parts, 1):
             dropped = await send(_blocks(archive, own, part))
-            progress.advance(1)
+            progress(
+                f"The nodes receive the history of cluster {own}: {100 * done // len(inventory.parts)} %."
+            )
     except OperatorError as error:
         raise BackupError(
             f"the history of cluster {own} was not stored, and nothing was changed: {error}. {LEAVE_OUT}"

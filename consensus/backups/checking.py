@@ -5,15 +5,13 @@ from typing import NamedTuple
 from consensus.backups import backup_file, backup_history, site_books
 from consensus.backups.backup_archive import Archive
 from consensus.backups.backup_file import Contents, TornError
-from consensus.history.parcels import Inventory
-from consensus.protocol.types import ClusterId
 
 
 class Checked(NamedTuple):
     contents: Contents
     faults: list[str]
     """Why the backup is torn; empty if it holds a whole bank."""
-    inventories: dict[ClusterId, Inventory]
+    inventories: backup_history.Inventories
     """Each cluster's history; empty if the backup has none, or if it is left out."""
     keys: site_books.Tally | None
 

@@ -5,40 +5,40 @@ would pay from the second's account. So the restore stops all openings, asks the
 given out, and adds these to the backup's states as empty accounts.
 """
 
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 
 from consensus.backups.backup_file import BackupError, ChangedMeanwhileError, Contents
-from consensus.client.sealing import Answers, Sealing
+from consensus.backups.progress import Report
+from consensus.client.sealing import Answers
 from consensus.core.bank import openings
 from consensus.core.bank.state import BankState
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import ACCOUNTS_MAX, AccountId, ClusterId, majority
 
 
-def keep(command: Sealing, answers: Answers, contents: Contents, report: Callable[[str], None]) -> None:
+def keep(topology: Topology, answers: Answers, contents: Contents, report: Report) -> None:
     """Add the accounts that were opened after the backup to its ``contents``, without money.
 
-    The nodes gave ``answers`` after they had paused their openings. The restore, ``command``, is also set to
-    give up if the bank opens further accounts all the same.
+    The nodes gave ``answers`` after they had paused their openings.
     """
     saved = contents.last_account
-    last = max(saved, _last_given(command.topology, answers))
+    last = max(saved, _last_given(topology, answers))
     if last > saved:
         _add(contents.states, last)
         report(f"The accounts {saved + 1} to {last} were opened after the backup. They stay, and are empty.")
-    if not _has_seen_all(command.topology, answers, contents):
+    if not _has_seen_all(topology, answers, contents):
         report(
             f"These nodes cannot tell whether accounts after {last} were opened since the backup. "
             f"The ids from {last + 1} on will be given anew."
         )
 
-    def require_no_further(holders: Answers) -> None:  # a node that was cut off has ended its pause
-        if _last_given(command.topology, holders) > last:
-            raise ChangedMeanwhileError(
-                "nothing was changed, since accounts were just opened; repeat the command"
-            )
 
-    command.when_sealed = require_no_further
+def require_no_further(topology: Topology, holders: Answers, contents: Contents) -> None:
+    """Check the ids again with the sealed quorums, since a node that was cut off has ended its pause."""
+    if _last_given(topology, holders) > contents.last_account:
+        raise ChangedMeanwhileError(
+            "nothing was changed, since accounts were just opened; repeat the command"
+        )
 
 
 def _last_given(topology: Topology, answers: Answers) -> AccountId:

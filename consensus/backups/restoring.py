@@ -6,8 +6,9 @@ first adapts the states.
 """
 
 import asyncio
+from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from consensus import project
 from consensus.backups import (
@@ -19,17 +20,17 @@ from consensus.backups import (
     given_ids,
     site_books,
 )
-from consensus.backups.backup import CUT_TIMEOUT_S, Report
+from consensus.backups.backup import CUT_TIMEOUT_S
 from consensus.backups.backup_archive import Archive
 from consensus.backups.backup_file import Backup, BackupError, ChangedMeanwhileError, Contents, Cut, TornError
+from consensus.backups.progress import Report
 from consensus.client import sealing
 from consensus.client.admin_client import RESET_TIMEOUT_S, AdminClient
 from consensus.client.errors import OperatorError
 from consensus.core.bank.state import BankState
 from consensus.core.replica.transfer import OutgoingTransfer
-from consensus.history.parcels import Inventory
 from consensus.protocol.topology import Topology
-from consensus.protocol.types import ClusterId, NodeId
+from consensus.protocol.types import NodeId
 from consensus.supervisor.consistent_cut import BankCut, CutError, take_cut
 
 STORE_TIMEOUT_S: Final = 120.0
@@ -90,7 +91,8 @@ async def restore(
                 if not overwrite:
                     await _require_own_or_unused(fleet, command.nodes, contents.cut)
                 await command.send("pause_openings", {node: {} for node in command.nodes})
-                given_ids.keep(command, await _require_quorums(command), contents, report)
+                answers = await _require_quorums(command)
+                given_ids.keep(command.topology, answers, contents, report)
                 topology = _with_adopted(command, contents, report)
                 if faults and folding.needs_folding(contents, topology):
                     raise TornError(f"{archive.name} is torn, so it fits only a bank with the same clusters")
@@ -160,15 +162,29 @@ async def _upload(
     command: sealing.Sealing,
     states: folding.States,
     archive: Archive,
-    inventories: dict[ClusterId, Inventory],
+    inventories: backup_history.Inventories,
     report: Report,
 ) -> None:
     for number, (own, state) in enumerate(states.items(), 1):
         report(f"The nodes of cluster {own} receive their state ({number} of {len(states)}).")
         nodes = [node for node in command.topology.listed_by_id[own].members if node in command.nodes]
-        await _upload_state(fleet, state, command.id, nodes)
+        store = partial(_store, fleet, command.id, nodes)
+        await _upload_state(store, state)
         if inventories:
-            await backup_history.upload(fleet, archive, own, state, inventories, command.id, nodes, report)
+            await backup_history.upload(store, archive, own, state, inventories, report)
+
+
+async def _store(fleet: AdminClient, id: str, nodes: list[NodeId], name: str, **chunk: object) -> list[Any]:
+    return await asyncio.gather(
+        *(fleet.call(n, name, timeout_s=STORE_TIMEOUT_S, id=id, **chunk) for n in nodes)
+    )
+
+
+async def _upload_state(store: backup_history.Store, state: BankState) -> None:
+    stream = OutgoingTransfer(state.capture(everything=True), now_us=0)
+    while stream.chunk is None or not stream.chunk.last:
+        chunk = stream.next_chunk(0 if stream.chunk is None else stream.chunk.index + 1)
+        await store("restore", index=chunk.index, rows=chunk.rows, last=chunk.last)
 
 
 async def _begin(fleet: AdminClient, command: sealing.Sealing, contents: Contents) -> BankCut:
@@ -199,32 +215,22 @@ def _with_adopted(command: sealing.Sealing, contents: Contents, report: Report) 
     """Make the restore ``command`` add those of the backup's clusters that the bank has never had.
 
     They are added as retired clusters, and the new topology is returned. The uploaded states will fit only
-    that topology, so the restore gives up if a cluster is added or retired meanwhile.
+    that topology, so the restore gives up if a cluster is added or retired meanwhile, or an account opened.
     """
-    before, check = command.topology, command.when_sealed
+    before = command.topology
     command.adopted = folding.adopted(contents, before)
     after = before.with_clusters((*before.listed, *command.adopted))
     for own in contents.states:
         if (heir := after.heir_of(own)) != own:
             report(f"Cluster {own} does not serve in this bank, so cluster {heir} takes what it had.")
 
-    def require_same_list(holders: sealing.Answers) -> None:
+    def require_same_bank(holders: sealing.Answers) -> None:
         if command.topology.cluster_by_id.keys() != before.cluster_by_id.keys():
             raise ChangedMeanwhileError("nothing was changed, since a cluster just came or went; try again")
-        check(holders)
+        given_ids.require_no_further(before, holders, contents)
 
-    command.when_sealed = require_same_list
+    command.when_sealed = require_same_bank
     return after
-
-
-async def _upload_state(fleet: AdminClient, state: BankState, id: str, nodes: list[NodeId]) -> None:
-    stream = OutgoingTransfer(state.capture(everything=True), now_us=0)
-    while stream.chunk is None or not stream.chunk.last:
-        chunk = stream.next_chunk(0 if stream.chunk is None else stream.chunk.index + 1)
-        arguments = {"id": id, "index": chunk.index, "rows": chunk.rows, "last": chunk.last}
-        await asyncio.gather(
-            *(fleet.call(node, "restore", timeout_s=STORE_TIMEOUT_S, **arguments) for node in nodes)
-        )
 
 
 def _require_same_accounts(backup: Backup, topology: Topology) -> None:

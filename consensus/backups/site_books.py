@@ -7,7 +7,7 @@ on any host. This module only passes them on as lines (*chunks*), of which one a
 import asyncio
 import http.client
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from http import HTTPStatus
 from itertools import chain
@@ -19,6 +19,7 @@ import msgspec
 
 from consensus.backups import chunks
 from consensus.backups.backup_archive import Archive, BackupError, Draft
+from consensus.backups.progress import Report, throttled
 from consensus.net import control, sockets
 from consensus.protocol.topology import Topology
 from consensus.supervisor.folder import DataFolder
@@ -37,13 +38,10 @@ PATIENCE_S: Final = 10.0
 """How long a failing request to the site is retried. A site that the supervisor restarts is back by then."""
 RETRY_S: Final = 0.25
 ANSWER_TIMEOUT_S: Final = 60.0
-REPORT_EVERY_S: Final = 2.0
 LOST_KEYS_REMEDY: Final = (
     "Add them from a backup that has them, with `restore FILE --only-keys`, or let an admin accept the loss "
     "on the site's page /lost-keys/"
 )
-
-type Report = Callable[[str], None]
 
 
 class SiteError(Exception):
@@ -128,18 +126,6 @@ class Site:
         return response.status, _Answer(data, following)
 
 
-def _throttled(report: Report) -> Report:
-    due_s = time.monotonic() + REPORT_EVERY_S
-
-    def report_if_due(line: str) -> None:
-        nonlocal due_s
-        if time.monotonic() >= due_s:
-            due_s = time.monotonic() + REPORT_EVERY_S
-            report(line)
-
-    return report_if_due
-
-
 async def save(site: Site, draft: Draft, report: Report) -> str:
     """Add the site's books to ``draft``, after the cut. Returns why keys are lacking, or "" if none is."""
     try:
@@ -154,7 +140,7 @@ async def _copy(site: Site, draft: Draft, report: Report) -> None:
     report("The site sends its keys, references and paid files.")
     end, head = await site.ask(cursor="end"), await site.ask(cursor="head")
     draft.add(HEAD_MEMBER, head.data)
-    progress, size, cursor = _throttled(report), 0, ""
+    progress, size, cursor = throttled(report), 0, ""
     with draft.member(CHUNKS_MEMBER) as append:
         while True:
             chunk, cursor = await site.ask(cursor=cursor)
@@ -239,7 +225,7 @@ class Restoration:
 
     async def _send(self, archive: Archive, numbers: set[int] | None, incarnation: int) -> None:
         head, total = archive.read(HEAD_MEMBER), archive.size(CHUNKS_MEMBER)
-        progress, size = _throttled(self._report), 0
+        progress, size = throttled(self._report), 0
         for number, chunk in _lines(archive, numbers):
             answer = await self._site.ask(head + b"\n" + chunk, incarnation=incarnation)
             merged = msgspec.json.decode(answer.data, type=Merged)

@@ -11,7 +11,7 @@ import msgspec
 import pytest
 from msgspec import structs
 
-from consensus.backups import backup, backup_archive, backup_file, backup_history, restoring
+from consensus.backups import backup, backup_archive, backup_file, backup_history, progress, restoring
 from consensus.backups.backup_file import BackupError
 from consensus.client.errors import OperatorError
 from consensus.client.history import Replicas
@@ -315,7 +315,7 @@ async def test_a_history_that_cannot_be_restored_changes_nothing_and_can_be_left
 
 @on_virtual_bank(PAIR)
 async def test_the_history_travels_in_bounded_parts_with_progress(bank, monkeypatch):
-    monkeypatch.setattr(backup_history, "PROGRESS_S", 0)
+    monkeypatch.setattr(progress, "EVERY_S", 0)
     await pay(bank, TO_AND_FRO * 30)
     for command in (save, restore):
         await command(bank, report=(lines := []).append)

@@ -4,6 +4,7 @@ A learner gets no vote that could contradict what an intact member knows, and a 
 """
 
 import asyncio
+from functools import partial
 
 import pytest
 from msgspec.structs import replace
@@ -66,7 +67,7 @@ async def test_a_replacement_does_not_vote_beside_the_old_node_after(bank, is_re
         sealing = Sealing(bank.topology, admin.call, "A command")
         if is_restore:
             state = folding.first_states(backup_file.read(bank.folder / "backup"), bank.topology)[1]
-            await restoring._upload_state(admin, state, sealing.id, sealing.nodes)
+            await restoring._upload_state(partial(restoring._store, admin, sealing.id, sealing.nodes), state)
         await sealing.begin(await sealing.ask(), 2, has_upload=is_restore)
     bank.network.reset(3)
     assert [node.life_of(3) for node in bank.nodes.values()] == [1] * 3, "the old node would count"
