@@ -11,7 +11,9 @@ If a command ends early, :meth:`Sealing.unseal` finds or makes the choice in a l
 
 import asyncio
 import secrets
+from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
+from itertools import chain
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -20,10 +22,10 @@ from consensus import project
 from consensus.client.errors import ClientError, OperatorError
 from consensus.protocol import seals
 from consensus.protocol.cluster_list import ClusterList, HeardList, merged
-from consensus.protocol.seals import Choice, Seal, Standing
+from consensus.protocol.seals import Acceptors, Choice, Seal, Standing
 from consensus.protocol.shape import difference, shape_of
 from consensus.protocol.topology import Cluster, Topology
-from consensus.protocol.types import AccountId, NodeId, Slot, majority
+from consensus.protocol.types import AccountId, NodeId, Slot
 from consensus.wording import numbered
 
 ASK_TIMEOUT_S: Final = 5.0
@@ -63,6 +65,7 @@ class GivenIds(msgspec.Struct, frozen=True):
 class Answer(Standing, frozen=True, kw_only=True):
     """A node's reply to the command ``formation``, which asks for its incarnation, seals and a ticket."""
 
+    node: NodeId
     ticket: str
     lives: dict[NodeId, int]
     bank: str
@@ -70,11 +73,6 @@ class Answer(Standing, frozen=True, kw_only=True):
     shape: dict[str, str]
     lease_ms: float
     given_ids: GivenIds = GivenIds()
-    node: NodeId | None = None
-
-    def is_from(self, node: NodeId) -> bool:
-        """False if another node has answered at the address of ``node``."""
-        return self.node in (None, node)
 
 
 type Answers = Mapping[NodeId, Answer]
@@ -117,7 +115,7 @@ class Sealing:
         self._acceptors: ClusterList = ()
         """The clusters of the seal that is being settled. The bank may have retired or forgotten some."""
         self._call, self._title, self._ask_timeout_s = call, title, ask_timeout_s
-        self._lives = {node.id: node.life for node in topology.nodes.values() if node.life}
+        self._lives = Counter({node.id: node.life for node in topology.nodes.values() if node.life})
         self._reasons: dict[NodeId, str] = {}
 
     async def ask(self) -> dict[NodeId, Answer]:
@@ -126,7 +124,7 @@ class Sealing:
         Raises OperatorError if a node's topology differs, or if the nodes are of two banks.
         """
         answers = await self._ask_until_nothing_is_new()
-        if asked := next((node for node, answer in answers.items() if not answer.is_from(node)), None):
+        if asked := next((node for node, answer in answers.items() if answer.node != node), None):
             raise OperatorError(  # a restore would give that node the state of another cluster
                 f"node {answers[asked].node} answers at the address that this command's topology has for "
                 f"node {asked}; use the bank's present file"
@@ -139,9 +137,9 @@ class Sealing:
                 f"({difference(answers[misfits[0]].shape, shape)}); give both the bank's present file"
             )
         for answer in answers.values():
-            for lives in (answer.lives.items(), *(seal.lives for seal in answer.seals)):
-                self._lives |= {each: life for each, life in lives if life > self._life_of(each)}
-        for node in [node for node in answers if answers[node].lives.get(node, 0) < self._life_of(node)]:
+            for lives in (answer.lives, *(seal.lives for seal in answer.seals)):
+                self._lives |= Counter(dict(lives))  # keeps the higher life
+        for node in [node for node in answers if answers[node].lives.get(node, 0) < self._lives[node]]:
             self._reasons[node] = "it was replaced"
             del answers[node]
         self.nodes = list(answers)
@@ -155,7 +153,7 @@ class Sealing:
         answers: dict[NodeId, Answer] = {}
         nodes = self.nodes
         while nodes:
-            answers |= _answers(await self._send("formation", self._ask_timeout_s, {n: {} for n in nodes}))
+            answers |= _answers(await self.send("formation", {n: {} for n in nodes}, self._ask_timeout_s))
             if len(banks := {answer.bank for answer in answers.values()} - {""}) > 1:
                 raise OperatorError(
                     f"nodes of the banks {' and '.join(sorted(banks))} answer; nothing was done"
@@ -168,11 +166,8 @@ class Sealing:
         retired = {node for cluster in self.topology.retired for node in cluster.members}
         # Another node may have been given the address of a retired one.
         acceptors = {node for cluster in self._acceptors for node in cluster.members}
-        retired -= {node for node in acceptors & answers.keys() if answers[node].is_from(node)}
+        retired -= {node for node in acceptors & answers.keys() if answers[node].node == node}
         return {node: answer for node, answer in answers.items() if node not in retired}
-
-    def _life_of(self, node: NodeId) -> int:
-        return self._lives.get(node, 0)
 
     def require_quorums(self, answers: Answers, clusters: Iterable[Cluster] | None = None) -> None:
         """Raise NoQuorumError unless ``answers`` include a quorum of each of ``clusters``, by default all."""
@@ -185,12 +180,15 @@ class Sealing:
             missing = [node for cluster in lacking for node in cluster.members if node not in answers]
             raise NoQuorumError(
                 f"nothing was changed: {numbered('cluster', [cluster.id for cluster in lacking])} must "
-                f"answer with a majority of voters, or with every node, and {self._describe(missing)}. "
+                f"answer with a majority of voters, or with every node, and {self._missing(missing, ())}. "
                 "Start what is missing and repeat the command",
                 missing,
             )
 
-    def _describe(self, missing: list[NodeId]) -> str:
+    def _missing(self, nodes: Iterable[NodeId], present: Collection[NodeId]) -> str:
+        """Say which of ``nodes`` are not ``present``, and why; "" if all are."""
+        if not (missing := [node for node in nodes if node not in present]):
+            return ""
         known = (*self._acceptors, *self._file.listed, *self.topology.listed)
         first = {node.id: node for cluster in known for node in cluster.nodes}[missing[0]]
         reason = self._reasons.get(first.id, "it has restarted, or another command has interfered")
@@ -210,12 +208,14 @@ class Sealing:
         """
         clusters = self.topology.clusters
         self.require_quorums(answers, clusters)
-        asked = [node for cluster in clusters for node in cluster.members if node in answers]
+        acceptors = [cluster.members for cluster in clusters]
+        members = list(chain(*acceptors))
+        asked = {node: answers[node] for node in members if node in answers}
         lives, ids = tuple(self._lives.items()), tuple(cluster.id for cluster in clusters)
         listed = merged(self.topology.listed, self.adopted)
         seal = Seal(number, self.id, self._title, has_upload, False, lives, ids, listed, is_voted_on=True)
         self.seal = seal
-        self.nodes = await self.put_seal(seal, {node: answers[node] for node in asked})
+        self.nodes = await self.put_seal(seal, asked)
         try:
             holders = await self._confirm()
             self.require_quorums(holders, clusters)
@@ -224,44 +224,28 @@ class Sealing:
             self.choice = "withdraw"  # it needs no vote, since nobody has proposed "begin"
             if missing := await self._withdraw(seal, asked):
                 raise UnconfirmedError(
-                    f"no node has begun anew, but some may stay sealed: {self._describe(missing)}. Start "
+                    f"no node has begun anew, but some may stay sealed: {missing}. Start "
                     f"what is missing. `{project.command('unseal')}` then frees them, and keeps their data"
                 ) from error
             raise
-        acceptors = [cluster.members for cluster in clusters]
         accepted = await self._vote(seal, holders, 0, "begin")
         if not seals.is_chosen("begin", acceptors, accepted):
             raise UnconfirmedError(
-                f"it is open whether the bank begins anew: {self._lacking(clusters, accepted)}. Start what "
+                f"it is open whether the bank begins anew: {self._missing(members, accepted)}. Start what "
                 f"is missing. `{project.command('unseal')}` then finishes this command or withdraws it"
             )
         self.choice = "begin"
-        if obstacle := await self._announce_beginning(seal, clusters, holders, hold_s):
+        if obstacle := await self._announce_beginning(seal, acceptors, holders, hold_s):
             raise UnconfirmedError(
                 f"the bank will begin anew, but {obstacle}. Start what is missing. If nodes stay sealed, "
                 f"`{project.command('unseal')}` finishes this command"
             )
-
-    def _lacking(self, clusters: Iterable[Cluster], present: Collection[NodeId]) -> str:
-        """Describe the nodes that are missing in clusters without a ``present`` majority; "" if none are."""
-        missing = [
-            node
-            for cluster in clusters
-            if sum(node in present for node in cluster.members) < majority(len(cluster.members))
-            for node in cluster.members
-            if node not in present
-        ]
-        return self._describe(missing) if missing else ""
 
     async def put_seal(self, seal: Seal, answers: Answers) -> list[NodeId]:
         """Send ``seal`` to the nodes that gave ``answers``. Returns the nodes that have taken it."""
         document = msgspec.to_builtins(seal)
         tickets = {node: {"seal": document, "ticket": answer.ticket} for node, answer in answers.items()}
         return list(await self.send("seal", tickets))
-
-    async def send(self, name: str, arguments: Mapping[NodeId, Mapping[str, Any]]) -> dict[NodeId, Any]:
-        """Send a command that may write to the disk. Returns the replies."""
-        return await self._send(name, WRITE_TIMEOUT_S, arguments)
 
     async def _confirm(self) -> Answers:
         """Ask the nodes again, and return the answers of those that still hold this command's seal.
@@ -275,25 +259,27 @@ class Sealing:
     async def _vote(self, seal: Seal, answers: Answers, ballot: int, choice: Choice | None) -> Answers:
         """Have nodes promise ``ballot``, or accept ``choice`` in it. Returns the answers of those that do."""
         request = {"seal": msgspec.to_builtins(seal), "ballot": ballot, "choice": choice}
-        return _answers(
-            await self.send("vote", {n: request | {"ticket": answers[n].ticket} for n in answers})
-        )
+        replies = await self.send("vote", {n: request | {"ticket": answers[n].ticket} for n in answers})
+        return _answers(replies) if seals.is_round_valid(seal, answers, replies) else {}
 
     async def _announce_beginning(
-        self, seal: Seal, clusters: Collection[Cluster], answers: Answers, hold_s: float = 0.0
+        self, seal: Seal, acceptors: Acceptors, answers: Answers, hold_s: float = 0.0
     ) -> str:
         """Tell the seal's holders to begin; latecomers follow them. Returns who is missing, or ""."""
         # A leader that has missed the seal may still have a lease.
         await asyncio.sleep(max(answer.lease_ms for answer in answers.values()) / 1e3)
         begun = await self.send("begin", {n: {"id": seal.id, "hold_ms": 1_000 * hold_s} for n in answers})
         latecomers = [node for node, own in answers.items() if own.votes and own.highest < seal.number]
-        return self._lacking(clusters, [*begun, *latecomers])
+        present = [*begun, *latecomers]
+        return (
+            "" if seals.is_chosen("begin", acceptors, present) else self._missing(chain(*acceptors), present)
+        )
 
-    async def _withdraw(self, seal: Seal, nodes: Collection[NodeId]) -> list[NodeId]:
-        """Tell ``nodes`` that "withdraw" is chosen. Returns those that did not confirm."""
+    async def _withdraw(self, seal: Seal, nodes: Collection[NodeId]) -> str:
+        """Tell ``nodes`` that "withdraw" is chosen. Returns who is missing, or ""."""
         request = {"id": seal.id, "number": seal.number}
-        replies = await self._send("unseal", self._ask_timeout_s, dict.fromkeys(nodes, request))
-        return [node for node in nodes if node not in replies]
+        replies = await self.send("unseal", dict.fromkeys(nodes, request), self._ask_timeout_s)
+        return self._missing(nodes, replies)
 
     async def unseal(self) -> list[Settled]:
         """Finish or withdraw the commands that have left seals. The caller has claimed the bank.
@@ -316,24 +302,21 @@ class Sealing:
         clusters = self._acceptors = tuple(by_id[id] for id in seal.clusters if id in by_id)
         if not clusters or len(clusters) < len(seal.clusters):  # a seal of release 0.11 has no list
             return Settled(seal, None, "it names a cluster that this command's topology lacks")
-        members = [node for cluster in clusters for node in cluster.members]
-        self.nodes = sorted({*self.nodes, *members})
+        acceptors = [cluster.members for cluster in clusters]
+        self.nodes = sorted({*self.nodes, *chain(*acceptors)})
         answers = await self.ask()
-        choice = seals.known_choice(seal, answers.values()) or await self._choose(seal, clusters, answers)
+        choice = seals.known_choice(seal, answers.values()) or await self._choose(seal, acceptors, answers)
         if choice == "begin":
-            return Settled(seal, choice, await self._announce_beginning(seal, clusters, answers))
+            return Settled(seal, choice, await self._announce_beginning(seal, acceptors, answers))
         if choice == "withdraw":
-            missing = await self._withdraw(seal, answers)
-            return Settled(seal, choice, self._describe(missing) if missing else "")
-        silent = [node for node in members if node not in answers]
+            return Settled(seal, choice, await self._withdraw(seal, answers))
         if not any(answer.incarnation for answer in answers.values()):  # empty nodes do not vote
             return Settled(seal, None, "no node that answers has data to keep; run that command again")
         obstacle = "too many nodes have lost their disks, or another command has interfered"
-        return Settled(seal, None, self._describe(silent) if silent else obstacle)
+        return Settled(seal, None, self._missing(chain(*acceptors), answers) or obstacle)
 
-    async def _choose(self, seal: Seal, clusters: Iterable[Cluster], answers: Answers) -> Choice | None:
+    async def _choose(self, seal: Seal, acceptors: Acceptors, answers: Answers) -> Choice | None:
         """Run one ballot of the seal's Paxos. Returns None if too few nodes take part."""
-        acceptors = [cluster.members for cluster in clusters]
         ballot = 1 + max((answer.vote(seal.id).promised for answer in answers.values()), default=0)
         asked = {node: answers[node] for node in seals.to_ask(seal, acceptors, answers)}
         promised = await self._vote(seal, asked, ballot, None)
@@ -342,9 +325,11 @@ class Sealing:
             return choice
         return None
 
-    async def _send(
-        self, name: str, timeout_s: float, arguments: Mapping[NodeId, Mapping[str, Any]]
+    async def send(
+        self, name: str, arguments: Mapping[NodeId, Mapping[str, Any]], timeout_s: float = WRITE_TIMEOUT_S
     ) -> dict[NodeId, Any]:
+        """Send each node its command, and return the replies of those that carry it out."""
+
         async def send(node: NodeId) -> Any:
             try:
                 return await self._call(node, name, timeout_s=timeout_s, **arguments[node])

@@ -8,7 +8,7 @@ Nodes (``node/operator.py``), commands (``client/sealing.py``) and the exhaustiv
 (``simulation/seal_search.py``) all decide by these functions.
 """
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Mapping
 from typing import Literal
 
 import msgspec
@@ -59,6 +59,8 @@ class Vote(msgspec.Struct, frozen=True, order=True):
     accepted: int = -1
     """The ballot in which the node accepted ``choice``; -1 if it has accepted nothing."""
     choice: Choice = "withdraw"
+    is_final: bool = False
+    """Whether it has accepted "withdraw" for a seal of release 0.12 or earlier, and so will never begin."""
     is_withdrawn: bool = False
     """Whether the node has learned that "withdraw" is chosen."""
 
@@ -88,6 +90,10 @@ class Standing(msgspec.Struct, frozen=True, order=True):
     def vote(self, id: str) -> Vote:
         return next((vote for vote in self.seal_votes if vote.id == id), Vote(id, 0))
 
+    def is_acceptor_of(self, seal: Seal) -> bool:
+        """A learner may have forgotten a vote, unless it holds the seal, which it got before any vote."""
+        return (self.votes or bool(self.seal(seal.id))) and self.incarnation < seal.number
+
 
 def is_quorum(members: Collection[NodeId], standings: Mapping[NodeId, Standing]) -> bool:
     """Whether enough ``members`` of a cluster have answered (``standings``) to reset or restore it.
@@ -113,18 +119,10 @@ def counts(change: Cluster, members: Collection[NodeId], standings: Mapping[Node
     return is_quorum(members, {node: own for node, own in standings.items() if has_stored(own)})
 
 
-def next_number(standings: Iterable[Standing], above: int = 0) -> int:
-    return 1 + max([above, *(standing.highest for standing in standings)])
-
-
-def number_to_join(standings: Collection[Standing]) -> int | None:
-    """The incarnation in which an added cluster begins, which is the bank's current one.
-
-    Returns None while a reset, a restore or the bank's first ``init`` is under way, since that command starts
-    all clusters itself.
-    """
-    is_settled = all(seal.joins for standing in standings for seal in standing.seals)
-    return max(standing.incarnation for standing in standings) if is_settled else None
+def next_number(standings: Collection[Standing], above: int = 0) -> int:
+    """The number for a new seal. It is not below a withdrawn one, so its voters need not know of that."""
+    voted_on = (vote.number for own in standings for vote in own.seal_votes)
+    return max([above + 1, *(own.highest + 1 for own in standings), *voted_on])
 
 
 type Role = Literal["voter", "latecomer", "learner"]
@@ -149,7 +147,7 @@ def role_in(own: Standing, number: int, id: str, is_from_own_voter: bool) -> Rol
     """
     if number <= own.incarnation or number < own.highest:
         return None
-    if own.vote(id).is_withdrawn:  # up to release 0.12, a node could begin without a vote
+    if own.vote(id).is_final or own.vote(id).is_withdrawn:  # up to release 0.12, nodes began without a vote
         return None
     if own.seal(id):
         return "voter"
@@ -162,18 +160,13 @@ def role_in(own: Standing, number: int, id: str, is_from_own_voter: bool) -> Rol
 
 
 def with_vote(own: Standing, seal: Seal, ballot: int, choice: Choice | None) -> Standing | None:
-    """A node's standing once it has promised ``ballot``, and accepted ``choice`` if one is given.
-
-    Returns None if it refuses. A learner may have forgotten a vote, so it takes part only if it holds the
-    seal, which it got before any vote.
-    """
+    """A node's standing once it has promised ``ballot`` and accepted any ``choice``; None if it refuses."""
     vote = own.vote(seal.id)
-    remembers = (own.votes or own.seal(seal.id)) and own.incarnation < seal.number
-    if not remembers or vote.is_withdrawn or ballot < vote.promised:
+    if not own.is_acceptor_of(seal) or vote.is_withdrawn or ballot < vote.promised:
         return None
     vote = replace(vote, number=seal.number, promised=ballot)
     if choice is not None:
-        vote = replace(vote, accepted=ballot, choice=choice)
+        vote = replace(vote, accepted=ballot, choice=choice, is_final=not seal.is_voted_on)
     return _having(own, vote)
 
 
@@ -210,10 +203,15 @@ def to_ask(seal: Seal, acceptors: Acceptors, standings: Mapping[NodeId, Standing
     once every node has answered.
     """
     nodes = [node for members in acceptors for node in members]
-    behind = [node for node in nodes if node in standings and standings[node].incarnation < seal.number]
-    if seal.is_voted_on or behind == nodes:
-        return behind
-    return [node for node in behind if not standings[node].seal(seal.id)]
+    able = [node for node in nodes if node in standings and standings[node].is_acceptor_of(seal)]
+    if seal.is_voted_on or all(n in standings and standings[n].incarnation < seal.number for n in nodes):
+        return able
+    return [node for node in able if not standings[node].seal(seal.id)]
+
+
+def is_round_valid(seal: Seal, asked: Collection[NodeId], voted: Collection[NodeId]) -> bool:
+    """A seal on which nobody voted needs all that are asked, since any other could follow a lost node."""
+    return seal.is_voted_on or len(voted) == len(asked)
 
 
 def proposal(acceptors: Acceptors, promises: Mapping[NodeId, Vote]) -> Choice | None:

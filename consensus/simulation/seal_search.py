@@ -1,9 +1,10 @@
 """Exhaustive search of how a reset or ``init`` begins an incarnation, by the rules of ``protocol/seals.py``.
 
-A *command* is one run of a reset, of ``init`` or of ``unseal``. A restore behaves like a reset. The clusters'
-logs are left out: a cluster *serves* while a majority of it votes in one incarnation and is not sealed. A
-command or a node may stop for good after any step. A message may arrive at any later time, and repeatedly.
-Nodes lose their disks, one at a time, and the host of a replaced node may return with its disk.
+A *command* is one run of a reset, of ``init`` or of ``unseal``. A restore differs only in its number, and a
+reset of release 0.12 begins without a vote. The clusters' logs are left out: a cluster *serves* while a
+majority of it votes in one incarnation and is not sealed. A command or a node may stop for good after any
+step. A message may arrive at any later time, and repeatedly. Nodes lose their disks, one at a time, and the
+host of a replaced node may return with its disk.
 
 Invariants of every state:
 
@@ -12,11 +13,13 @@ Invariants of every state:
 * two commands do not begin incarnations with the same number;
 * a node that has lost its disk does not begin an incarnation as a voter if it had voted in it before;
 * latecomers, who lack the incarnation's initial state, are a minority of their cluster;
+* once a replacement votes, the voters that would still count the replaced host are a minority;
 * ``init`` erases no bank that has served;
 * the bank recovers without a further reset, once every node is up and ``unseal`` has run.
 
 The order of a command's steps, lives, and the way a learner regains its vote are modelled, not the real code.
-Uploads, leases and the seals of release 0.12 are left out. ``list_search.py`` covers the list of clusters.
+Uploads and leases are left out. Only a cluster that serves can renew a lease, so by the second invariant one
+wait before the first beginning outlasts them all. ``list_search.py`` covers the list of clusters.
 """
 
 from collections.abc import Callable, Collection, Hashable, Iterator, Mapping
@@ -42,6 +45,7 @@ SAFEGUARDS: Final = (
     "vote",
     "promise",
     "lives",
+    "seal-lives",
     "gossip",
     "tell",
 )
@@ -65,7 +69,7 @@ class Scope(NamedTuple):
     """The bank, the operator's commands and the faults of one search."""
 
     clusters: tuple[tuple[Standing, ...], ...]
-    commands: tuple[Literal["reset", "init", "unseal"], ...]
+    commands: tuple[Literal["reset", "restore", "old reset", "init", "unseal"], ...]
     losses: int = 1
     """How many times a node may lose its disk."""
     is_confirmed: bool = False
@@ -88,6 +92,7 @@ SCOPES: Final = {
     "host-returns": Scope((_THREE,), ("reset", "unseal"), 2, True, replaces=True),
     "reset-after-replacing": Scope((_THREE,), ("reset",), replaces=True),
     "lost-majority": Scope(((_VOTER, _LEARNER, _EMPTY),), ("reset", "unseal")),
+    "seal-of-0.12": Scope((_THREE,), ("old reset", "unseal"), replaces=True),
     "two-inits": Scope(((_EMPTY,) * 3,), ("init", "init")),
 }
 
@@ -199,6 +204,8 @@ class SealSearch(BreadthFirstSearch[State]):
             for me in range(len(state.nodes)):
                 for action in (self._answers, self._takes_a_late_seal, self._learns_the_choice):
                     add(me + 1, action, me, index, of=name)
+            if kind == "old reset" and not state.commands[index].is_confirmed:
+                break  # an upgrade ends it, and if that comes before this point, nobody can begin
         for me in range(len(state.nodes)):
             for act in (self._loses_its_disk, self._changes_host, self._tells_the_learner, self._votes_again):
                 add(me + 1, act, me)
@@ -216,10 +223,13 @@ class SealSearch(BreadthFirstSearch[State]):
         knows_life = command.has_heard_of_life and self._without != "lives"
         given = ((me, node.answers[index]) for me, node in enumerate(state.nodes))
         answers = {me: a.own for me, a in given if a != _NO_ANSWER and not (knows_life and a.is_replaced)}
+        asked = [me for me, node in enumerate(state.nodes) if node.is_addressed[index]]
         if command.phase == Phase.ASKING and self._scope.commands[index] == "unseal":
             yield from self._finds_a_seal(state, index, answers)
         elif command.phase <= Phase.CONFIRMING:
             yield from self._seals(state, index, answers)
+        elif not seals.is_round_valid(command.seal, asked, answers):
+            return
         elif command.phase == Phase.PROMISING:
             promises = {me: own.vote(command.seal.id) for me, own in answers.items()}
             if choice := seals.proposal(self._members, promises):
@@ -228,17 +238,22 @@ class SealSearch(BreadthFirstSearch[State]):
             yield _announced(state, index, command.choice)
 
     def _seals(self, state: State, index: int, answers: Mapping[NodeId, Standing]) -> Iterator[State]:
-        command, is_init = state.commands[index], self._scope.commands[index] == "init"
+        command, kind = state.commands[index], self._scope.commands[index]
         has_quorums = all(seals.is_quorum(members, answers) for members in self._members)
         if not answers or not (has_quorums or self._without == "quorum"):
             return
         if command.phase == Phase.ASKING:
-            if not (is_init and any(own.incarnation for own in answers.values())):
+            if not (kind == "init" and any(own.incarnation for own in answers.values())):
                 lives = ((0, 1),) if command.has_heard_of_life else ()
-                seal = Seal(seals.next_number(answers.values()), str(index), lives=lives, is_voted_on=True)
+                number = seals.next_number(answers.values(), above=2 if kind == "restore" else 0)
+                seal = Seal(number, str(index), lives=lives, is_voted_on=kind != "old reset")
                 yield _next_round(state, index, answers, Phase.SEALING, seal=seal)
         elif command.phase == Phase.SEALING and self._without != "confirm":
             yield _next_round(state, index, answers, Phase.CONFIRMING)
+        elif kind == "old reset":  # the upgrade restarts every node, so a learner must ask again
+            yield self._with_served(
+                _next_round(_untold(state), index, (), Phase.PROPOSING, is_confirmed=True)
+            )
         else:
             state = _next_round(state, index, answers, Phase.PROPOSING, choice="begin", is_confirmed=True)
             state = self._with_served(state)
@@ -316,11 +331,13 @@ class SealSearch(BreadthFirstSearch[State]):
         ):
             yield self._stored(state, me, freed)
         role = seals.role_in(own, seal.number, seal.id, node.cluster in command.begun_in)
-        if command.chosen == "begin" and role:
+        if role and (command.chosen == "begin" if seal.is_voted_on else command.is_confirmed):
             if role != "learner":
                 state = _with_command(state, index, begun_in=command.begun_in | {node.cluster})
                 state = _with_node(state, me, has_begun_again=node.forgotten == seal.number)
-            yield self._stored(state, me, _begun(own, seal, role), is_latecomer=role == "latecomer")
+            is_told = role == "voter" and bool(seal.lives) and self._without != "seal-lives"
+            news = {"is_latecomer": role == "latecomer", "knows_life": node.host.knows_life or is_told}
+            yield self._stored(state, me, _begun(own, seal, role), **news)
 
     def _loses_its_disk(self, state: State, me: NodeId) -> Iterator[State]:
         """A majority of the cluster keeps its disks and votes, unless it had none when the search began."""
@@ -333,9 +350,8 @@ class SealSearch(BreadthFirstSearch[State]):
         own, is_replaced = node.host.own, self._scope.replaces and not state.losses
         # It may rejoin the first incarnation at any time, and loses nothing by doing that at once.
         first = max(each.incarnation for each in self._scope.clusters[node.cluster])
-        state = replace(state, nodes=tuple(replace(each, told_learner=0) for each in state.nodes))
         yield _with_node(
-            replace(state, losses=state.losses + 1),
+            replace(_untold(state), losses=state.losses + 1),
             me,
             host=Host(Standing(first, votes=False), knows_life=is_replaced),
             other_hosts=(replace(node.host, is_replaced=True),) if is_replaced else (),
@@ -374,9 +390,8 @@ class SealSearch(BreadthFirstSearch[State]):
         learners = [other for other in others if other not in told and other.host.own == own]
         if len(told) >= majority(len(members)) and len(told + learners) == len(others):
             knows_life = node.host.knows_life or any(other.host.knows_life for other in told)
-            state = replace(state, nodes=tuple(replace(each, told_learner=0) for each in state.nodes))
             voter = replace(own, votes=True)
-            yield self._stored(state, me, voter, ticket=node.host.ticket, knows_life=knows_life)
+            yield self._stored(_untold(state), me, voter, ticket=node.host.ticket, knows_life=knows_life)
 
     def _stored(self, state: State, me: NodeId, own: Standing, ticket: int = _NOBODY, **more: Any) -> State:
         host = replace(state.nodes[me].host, own=own, ticket=ticket, **more)
@@ -400,11 +415,16 @@ class SealSearch(BreadthFirstSearch[State]):
     def _check(self, state: State, node: NodeId) -> None:
         hosts = tuple(replace(each.host, ticket=_NOBODY) for each in state.nodes)
         for kind, command in zip(self._scope.commands, state.commands, strict=True):
-            if command.begun_in and command.is_outlived:
+            id, is_voted_on = command.seal.id, command.seal.is_voted_on
+            # Release 0.12 could begin on a disk that is then lost, so only the present voters count.
+            has_voter = any(h.own.begun_by == id != "" and h.own.votes and not h.is_replaced for h in hosts)
+            if command.chosen == "withdraw" and has_voter:
+                raise ViolationError("a node votes in an incarnation whose seal is withdrawn")
+            if command.is_outlived and (command.begun_in if is_voted_on else has_voter):
                 raise ViolationError("a cluster has served an incarnation which will be erased")
             if command.begun_in and kind == "init" and any(n < command.seal.number for n in state.served):
                 raise ViolationError("init erases a bank that has served")
-            if command.chosen and self._proposals(command.seal, hosts) - {command.chosen}:
+            if is_voted_on and command.chosen and self._proposals(command.seal, hosts) - {command.chosen}:
                 raise ViolationError(f'"{command.chosen}" is chosen, and unseal would propose the opposite')
             if command.phase == Phase.DONE and command.choice != state.commands[int(command.seal.id)].chosen:
                 raise ViolationError("both values are chosen")
@@ -416,9 +436,18 @@ class SealSearch(BreadthFirstSearch[State]):
         for members in self._members:
             if any(_majorities([hosts[me] for me in members if hosts[me].is_latecomer], len(members))):
                 raise ViolationError("a majority of a cluster lacks the incarnation's initial state")
+            unaware = [me for me in members if hosts[me].own.votes and not _tells_of_life(hosts[me])]
+            is_doubled = any(
+                hosts[me].is_replaced and state.nodes[me].other_hosts[0].own.votes for me in unaware
+            )
+            if is_doubled and len(unaware) >= majority(len(members)):
+                raise ViolationError("a replaced host has a majority, although its replacement votes")
         is_healthy = all(own.votes for members in self._scope.clusters for own in members)
         is_checked = is_healthy and self._without in ("", "gossip") and not any(h.is_replaced for h in hosts)
-        if is_checked and not self._is_recoverable(tuple(host.own for host in hosts)):
+        # If a lost node of release 0.12 is heard while its seal is being withdrawn, the command is repeated.
+        barred = {vote.id for h in hosts for vote in h.own.seal_votes if vote.is_final or vote.is_withdrawn}
+        is_split = any(host.own.begun_by in barred for host in hosts)
+        if is_checked and not is_split and not self._is_recoverable(tuple(host.own for host in hosts)):
             raise ViolationError("the bank stays stopped, although only one node has lost its data")
 
     def _would_propose(self, seal: Seal, answers: Mapping[NodeId, Standing]) -> Choice | None:
@@ -480,6 +509,10 @@ def _majorities(hosts: Collection[Host], size: int) -> Iterator[int]:
         alike = [host for host in hosts if host.own.incarnation == number]
         if max(sum(not h.is_replaced for h in alike), sum(not h.knows_life for h in alike)) >= majority(size):
             yield number
+
+
+def _untold(state: State) -> State:
+    return replace(state, nodes=tuple(replace(each, told_learner=0) for each in state.nodes))
 
 
 def _is_wiped(node: Node) -> bool:

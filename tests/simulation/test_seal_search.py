@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from consensus.protocol import seals
-from consensus.protocol.seals import proposal, role_in, with_vote
+from consensus.protocol.seals import next_number, proposal, role_in, with_vote
 from consensus.simulation.breadth_first import Step
 from consensus.simulation.seal_search import SAFEGUARDS, SCOPES, Scope, SealSearch
 from consensus.simulation.small_world import ViolationError
@@ -12,6 +12,7 @@ from consensus.simulation.small_world import ViolationError
 QUICK = ("reset-of-five", "reset-of-two-clusters", "lost-disks")
 SLOW = ("confirm", "promise", "vote-ticket")
 ERASED, OPPOSITE, STOPPED = "which will be erased", "would propose the opposite", "stays stopped"
+WITHDRAWN = "whose seal is withdrawn"
 WITHOUT = {
     "ticket": ("reset-of-five", ""),
     "vote-ticket": ("two-unseals", OPPOSITE),
@@ -20,6 +21,7 @@ WITHOUT = {
     "vote": ("reset-of-five", OPPOSITE),
     "promise": ("two-unseals", OPPOSITE),
     "lives": ("reset-after-replacing", OPPOSITE),
+    "seal-lives": ("reset-after-replacing", "although its replacement votes"),
     "gossip": ("two-clusters-withdrawn", STOPPED),
 }
 
@@ -62,9 +64,8 @@ def a_learner_counts_towards_a_quorum(members, standings):
     return sum(node in standings for node in members) > len(members) // 2
 
 
-def a_learner_votes_without_the_seal(own, *given):
-    new = with_vote(replace(own, votes=True), *given)
-    return new and replace(new, votes=own.votes)
+def a_learner_votes_without_the_seal(own, seal):
+    return own.incarnation < seal.number
 
 
 def a_withdrawal_is_not_stored(own, id, number):
@@ -82,6 +83,18 @@ def one_cluster_chooses_to_begin(choice, acceptors, accepted_by):
     return any(2 * len(set(members) & set(accepted_by)) > len(members) for members in acceptors)
 
 
+def a_vote_is_not_final(own, seal, *given):
+    return with_vote(own, replace(seal, is_voted_on=True), *given)
+
+
+def a_majority_withdraws_an_old_seal(seal, asked, voted):
+    return True
+
+
+def holders_count_although_a_node_is_silent(seal, acceptors, standings):
+    return [node for node, own in standings.items() if own.is_acceptor_of(seal)]
+
+
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("rule", "mutation", "scope", "violation"),
@@ -90,32 +103,43 @@ def one_cluster_chooses_to_begin(choice, acceptors, accepted_by):
         ("role_in", every_node_begins_as_a_voter, "reset-of-five", "again, without its votes"),
         ("role_in", a_later_seal_is_overlooked, "reset-over-a-seal", ERASED),
         ("is_quorum", a_learner_counts_towards_a_quorum, "reset-over-a-seal", ""),
-        ("with_vote", a_learner_votes_without_the_seal, "lost-disks", OPPOSITE),
+        ("Standing.is_acceptor_of", a_learner_votes_without_the_seal, "lost-disks", OPPOSITE),
         ("with_withdrawal", a_withdrawal_is_not_stored, "lost-disks", OPPOSITE),
         ("proposal", the_ballots_of_votes_are_ignored, "lost-disks", OPPOSITE),
         ("is_chosen", one_cluster_chooses_to_begin, "reset-of-two-clusters", OPPOSITE),
+        ("with_vote", a_vote_is_not_final, "seal-of-0.12", WITHDRAWN),
+        ("is_round_valid", a_majority_withdraws_an_old_seal, "seal-of-0.12", WITHDRAWN),
+        ("to_ask", holders_count_although_a_node_is_silent, "seal-of-0.12", WITHDRAWN),
     ],
 )
 def test_each_rule_is_needed(rule, mutation, scope, violation, monkeypatch):
-    monkeypatch.setattr(seals, rule, mutation)
+    monkeypatch.setattr(f"{seals.__name__}.{rule}", mutation)
     found = SealSearch(scope).run().violation
     assert found and violation in found
+
+
+def walk(search, steps):
+    state = search._first_state()
+    for step in (Step(node, name, False) for node, name in steps):
+        assert step in search._possible_steps(state)
+        search._check(state := search._after(state, step), step.node)
+
+
+def turns(rounds):
+    """The steps in which nodes answer each command, and in which it goes on (node 0)."""
+    return [(n, f"{'answers' if n else 'goes on'} ({who})") for who, nodes in rounds.items() for n in nodes]
 
 
 def walk_to_a_forgotten_withdrawal(search, is_accept_late):
     """Node 1 accepts "begin" without the seal. Ballot 2 withdraws it, and two acceptors lose their disks."""
     rounds = {"reset 1": [2, 6], "unseal 2": [1, 2, 3, 6, 0] * 2, "unseal 3": [3, 4, 5, 0] * 3}
-    steps = [(n, f"{'answers' if n else 'goes on'} ({who})") for who, nodes in rounds.items() for n in nodes]
-    steps += [(node, "learns the choice (reset 1)") for node in (2, 3, 4, 5)]
+    steps = turns(rounds) + [(node, "learns the choice (reset 1)") for node in (2, 3, 4, 5)]
     for lost in (3, 4):
         told = [(node, "tells the learner") for node in range(1, 6) if node != lost]
         steps += [(lost, "loses its disk"), *told, (lost, "votes again")]
     accept_at = len(steps) if is_accept_late else steps.index((3, "answers (unseal 3)"))
     steps.insert(accept_at, (1, "answers (unseal 2)"))
-    state = search._first_state()
-    for step in (Step(node, name, False) for node, name in steps):
-        assert step in search._possible_steps(state)
-        search._check(state := search._after(state, step), step.node)
+    walk(search, steps)
 
 
 @pytest.mark.parametrize("is_accept_late", [False, True])
@@ -128,3 +152,24 @@ def test_a_learner_must_be_told_of_withdrawals(is_accept_late, monkeypatch):
     walk_to_a_forgotten_withdrawal(SealSearch("six"), is_accept_late)
     with pytest.raises(ViolationError, match=OPPOSITE):
         walk_to_a_forgotten_withdrawal(SealSearch("six", without="tell"), is_accept_late)
+
+
+def test_a_new_seal_is_not_numbered_below_a_withdrawn_one(monkeypatch):
+    """Node 3 helps to withdraw a restore, loses its disk, and votes again through a reset's seal."""
+    five = (seals.Standing(1, votes=True),) * 5
+    monkeypatch.setitem(SCOPES, "five", Scope((five,), ("restore", "unseal", "reset")))
+    steps = turns({"restore 1": [2, 3, 4, 0] * 3 + [2], "unseal 2": [3, 4, 5, 0] * 3})
+    steps += [
+        (3, "learns the choice (restore 1)"),
+        (4, "learns the choice (restore 1)"),
+        (3, "loses its disk"),
+    ]
+    steps += turns({"reset 3": [1, 3, 4, 5, 0] * 4}) + [(n, "learns the choice (reset 3)") for n in (3, 1)]
+    walk(SealSearch("five"), steps)
+
+    def overlooking_votes(standings, above):
+        return next_number([replace(own, seal_votes=()) for own in standings], above)
+
+    monkeypatch.setattr(seals, "next_number", overlooking_votes)
+    with pytest.raises(ViolationError, match=OPPOSITE):
+        walk(SealSearch("five"), steps)

@@ -466,7 +466,8 @@ def _after(progress: Progress, flight: Flight, result: TxResult) -> Progress:
 class FakeSeals:
     """A node's part in a reset, by the real rules. Each method answers the command of its name."""
 
-    def __init__(self) -> None:
+    def __init__(self, node: int) -> None:
+        self.node = node
         self.standing = seals.Standing(1, votes=True)
 
     @property
@@ -475,7 +476,7 @@ class FakeSeals:
 
     def formation(self) -> dict[str, Any]:
         topology = {"bank": "", "members": "", "shape": {}, "lease_ms": 0}
-        return msgspec.to_builtins(self.standing) | topology | {"ticket": "t", "lives": {}}
+        return msgspec.to_builtins(self.standing) | topology | {"node": self.node, "ticket": "t", "lives": {}}
 
     def seal(self, seal: dict[str, Any], ticket: str) -> dict[str, Any]:
         held = (*self.standing.seals, msgspec.convert(seal, seals.Seal))
@@ -513,7 +514,7 @@ class FakeWorker:
         self.leader = leader
         self.commands: list[Command] = []
         self.answers: dict[str, Any] = {name: {} for name in ("watch", "fail", "recover", "link", "heal")}
-        self.seals = FakeSeals()
+        self.seals = FakeSeals(node)
         self.answers |= {name: getattr(self.seals, name) for name in SEAL_COMMANDS}
         self.silent: set[str] = set()
         self.closed_with: int | None = None

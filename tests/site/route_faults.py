@@ -111,7 +111,7 @@ class Machines:
     def begin(self) -> None:
         """Put all nodes into their initial state."""
         self.incarnation = 1
-        self.seals = {node: FakeSeals() for node in range(1, 7)}
+        self.seals = {node: FakeSeals(node) for node in range(1, 7)}
         self.states: dict[int, Any] = dict.fromkeys(range(1, 7), "up")
         self.processes = dict.fromkeys(range(1, 7), ("running", "up"))  # (actual state, wanted state)
         self.links: set[tuple[int, int]] = set()  # faulty links, as (from node, to node)

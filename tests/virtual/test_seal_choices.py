@@ -308,6 +308,27 @@ async def test_a_replaced_host_that_had_begun_in_release_0_12_is_not_followed(ba
     assert await has_kept_the_payment(bank)
 
 
+@on_virtual_bank(THREE)
+async def test_a_node_that_has_voted_to_withdraw_a_seal_of_release_0_12_never_begins(bank):
+    """Node 1 has yet to hear the choice when the replaced host, which had begun, returns."""
+    await named(bank)
+    assert await pays(bank)
+    await as_in_release_0_12(bank, [3])
+    bank.start(3)
+    await asyncio.sleep(1)
+    former = await replace_node_3(bank)
+    bank.start(1), bank.start(2)
+    await asyncio.sleep(2)
+    part(bank, [1], [2, 3], 0.5)
+    with losing("unseal", [1, 3]):
+        await unseal(bank)
+    assert bank.nodes[1].folder.seals and not bank.nodes[2].folder.seals
+    part(bank, [1], [2], 2.5)
+    await return_of_the_replaced_host(bank, former)
+    assert bank.nodes[1].incarnation == 1, "it has begun what was withdrawn"
+    assert await has_kept_the_payment(bank)
+
+
 @pytest.mark.parametrize(
     ("step", "has_taken_effect"), [("restore", False), ("seal", False), ("vote", False), ("begin", True)]
 )

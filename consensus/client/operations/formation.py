@@ -179,8 +179,9 @@ async def _take_next_step(file: Topology, cluster: Cluster, sealing: Sealing, an
     registrar = sealing.topology.registrar
     sealing.require_quorums(answers, [registrar, cluster])
     # ``unseal`` asks only the nodes that the bank lists.
-    number = seals.number_to_join([answers[node] for node in sealing.topology.nodes if node in answers])
-    if number is None:
+    standings = [answers[node] for node in sealing.topology.nodes if node in answers]
+    number = max(own.incarnation for own in standings)
+    if any(not seal.joins for own in standings for seal in own.seals):  # that command starts all clusters
         raise FormationError(
             f"a reset or a restore has sealed nodes; if it has ended, run `{project.command('unseal')}` first"
         )
