@@ -30,7 +30,8 @@ CELLS = Param(
 )
 AFTER = Param("after", "int", "The number of the first batch.", default=0, least=0, most=2**31 - 1)
 NAME = Param("name", "str", "Name of the file.", "partition")
-PARTNERS = Param("limit", "int", "How many.", default=pictures.PARTNERS_MAX, least=1, most=100_000)
+PARTNERS = Param("limit", "int", "How many.", default=30, least=1, most=100_000)
+OF_PLAN = Param("redistribution", "str", "Count in its plan's transactions, if it has them.", default="")
 LAST_TRAFFIC = Param(
     "last_traffic", "bool", "Draw the `last_traffic` of `/api/map/now/`, if there is any.", default=False
 )
@@ -209,10 +210,10 @@ class MapNow(BankView):
 
 
 class MapAccount(BankView):
-    @documented("An account's partners", params=(PARTNERS,), errors=(404,))
+    @documented("An account's partners", params=(PARTNERS, OF_PLAN), errors=(404,))
     async def get(self, request: HttpRequest, account: int) -> schemas.AccountPartners:
         """The accounts with which this account has had the most transactions in the last ten minutes."""
-        return await pictures.account(account, **read_query(request, PARTNERS))
+        return await pictures.account(account, **read_query(request, PARTNERS, OF_PLAN))
 
 
 class TrafficFile(BankView):

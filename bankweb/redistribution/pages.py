@@ -149,17 +149,11 @@ def _effect(summary: schemas.Redistribution) -> list[tuple[str, float]]:
 
 def _listed(row: Redistribution) -> tuple[schemas.Redistribution, list[tuple[str, float]]]:
     summary = documents.summary(row)
-    return summary, _before_and_after(summary, is_cut_short=row.is_cut_short)
-
-
-def _before_and_after(summary: schemas.Redistribution, *, is_cut_short: bool) -> list[tuple[str, float]]:
-    before, after = summary.before, summary.observed or (None if is_cut_short else summary.predicted)
+    before, after = summary.before, summary.observed or (None if row.is_cut_short else summary.predicted)
     if (effect := _effect(summary)) or not (before and before.window and after):
-        return effect
-    return [
-        ("before", before.cross_shard_pct),
-        ("after" if summary.observed else "predicted", after.cross_shard_pct),
-    ]
+        return summary, effect
+    label = "after" if summary.observed else "predicted"
+    return summary, [("before", before.cross_shard_pct), (label, after.cross_shard_pct)]
 
 
 async def _map_page(request: HttpRequest, status: int = 200, **shown: Any) -> HttpResponse:

@@ -351,8 +351,10 @@ class Picture(Body, kw_only=True):
     ]
     loads: Annotated[list[int], about("Transactions in the window.")]
     ties: Annotated[list[list[int]], about("Random transactions, each as two or more indexes into `dots`.")]
-    lens: Annotated[list[Net], about("All nets inside one group.")] = field(default_factory=list)
-    cut_nets: Annotated[list[Net], about("The heaviest that cross clusters, after the plan if any.")] = field(
+    lens: Annotated[list[Net], about("All nets within one group, and its regular outsiders.")] = field(
+        default_factory=list
+    )
+    cut_nets: Annotated[list[Net], about("The heaviest among `dots` that are cut, after any plan.")] = field(
         default_factory=list
     )
     group_count: int
@@ -384,6 +386,7 @@ class Division(Body):
         list[Document],
         about(
             "The results compared, winner first: `method`, `cut_pct`, `km1`, `moves`, `load_imbalance_pct`."
+            " In a trial, `unseen_cut_pct` is the cut of the transactions that it has left out."
         ),
     ]
     compared_on: Annotated[Literal["trial", "window"], about("A trial leaves out the newest transactions.")]
@@ -527,6 +530,7 @@ class AccountPartners(Body):
     transactions: Annotated[int, about("Those that the partners are counted in.")]
     nets: Annotated[list[Net], about(f"Its heaviest nets, {NETS_MAX} at most.")]
     partners: Annotated[list[Document], about("Each has account, name, cluster, transactions.")]
+    is_of_plan: Annotated[bool, about("The transactions are those that a plan was made from.")] = False
 
 
 class EpochCast(Body):

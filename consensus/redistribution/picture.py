@@ -39,12 +39,6 @@ type Verdict = Literal["too_little", "few", "no_groups", "hubs", "together", "sc
 
 It would for ``scattered``, which means that groups of trading partners are spread over several clusters.
 """
-TOO_LITTLE: Final = "too_little"
-FEW: Final = "few"
-NO_GROUPS: Final = "no_groups"
-HUBS: Final = "hubs"
-TOGETHER: Final = "together"
-SCATTERED: Final = "scattered"
 
 
 class Net(TypedDict):
@@ -126,16 +120,16 @@ def verdict_of(sample: Sample, blocks: Ids, grouping: Grouping) -> Verdict:
     ``sample`` is the window from which ``grouping`` was computed, or a part of that window.
     """
     if not grouping.is_enough:
-        return TOO_LITTLE
+        return "too_little"
     if not grouping.has_groups and sample.cross_shard_pct(blocks) >= SETTLED_PCT:
-        return HUBS if grouping.has_hubs else NO_GROUPS
+        return "hubs" if grouping.has_hubs else "no_groups"
     # A plan gains on a transaction that has two accounts of one group in different clusters.
     nets, groups, clusters = Nets.of(sample), grouping.groups[sample.accounts], blocks[sample.accounts]
     is_curable = np.zeros(sample.count, dtype=np.bool_)
     for ones, others in nets.pairings(np.flatnonzero(groups >= 0)):
         is_torn = (groups[ones] == groups[others]) & (clusters[ones] != clusters[others])
         is_curable[nets.net_of[ones[is_torn]]] = True
-    return SCATTERED if is_curable.mean() > 0.05 else TOGETHER
+    return "scattered" if is_curable.mean() > 0.05 else "together"
 
 
 class Picture:
@@ -163,7 +157,7 @@ class Picture:
         self._transactions = grouping.transactions
         self._uses = resized(grouping.uses, len(blocks), 0)
         self.groups = resized(grouping.groups, len(blocks), -1)
-        self.verdict: Verdict = FEW if is_few else verdict_of(sample, self._blocks, grouping)
+        self.verdict: Verdict = "few" if is_few else verdict_of(sample, self._blocks, grouping)
         self._dots, self._per_dot, self._per_idle_dot = _choose_dots(self._uses, self.groups)
 
     def document(self, moves: Sequence[Sequence[int]] | None = None) -> PictureMembers:
@@ -193,7 +187,7 @@ class Picture:
             "loads": self._uses[dots].tolist(),
             "ties": self._ties(owners * (targets.max() + 1) + targets),
             "lens": self._lens(owners, targets),
-            "cut_nets": heaviest(sample.select(sample.crosses(targets)), CUT_NETS_MAX),
+            "cut_nets": self._heaviest_drawn(sample.select(sample.crosses(targets)), CUT_NETS_MAX),
             "group_count": int(self.groups.max()) + 1,
             "inside_pct": round(100 * float(is_inside.mean()), 1) if has_groups else None,
             "transactions": self._transactions,
@@ -227,7 +221,8 @@ class Picture:
     def _lens(self, owners: Ints, targets: Ints) -> list[Net]:
         """All nets inside one small group, which has a dot for each account; none if there is no such group.
 
-        It prefers a group that the plan makes whole, then one that is scattered, and then a usual size.
+        It prefers a group that the plan makes whole, then one that is scattered, and then a usual size. If
+        most of its nets also have one of a few outsiders, such as an account for fees, these are included.
         """
         groups, count = self.groups, self.groups.max() + 1
         members, drawn = np.flatnonzero(groups >= 0), groups[self._dots]
@@ -241,7 +236,15 @@ class Picture:
 
         oddness = np.abs(sizes[fitting] - np.median(sizes[fitting]))
         best = fitting[np.lexsort((oddness, ~is_split(owners), is_split(targets)))[0]]
-        return heaviest(self._sample.select(~self._sample.touches(groups != best)), TIES_MAX)
+        around = self._sample.around(np.flatnonzero(groups == best))
+        shared = around.select(np.add.reduceat(groups[around.accounts] == best, around.start[:-1]) > 1)
+        inside = shared.select(~shared.touches(groups != best))
+        has_regular_outsiders = 2 * inside.count < shared.count and (shared.uses() > 0).sum() <= LENS_MAX
+        return self._heaviest_drawn(shared if has_regular_outsiders else inside, TIES_MAX)
+
+    def _heaviest_drawn(self, sample: Sample, most: int) -> list[Net]:
+        lacks_dot = ~np.isin(np.arange(sample.vertices), self._dots)
+        return heaviest(sample.select(~sample.touches(lacks_dot)), most)
 
 
 def _choose_dots(uses: Ints, groups: Ints) -> tuple[Ints, int, int]:
@@ -288,7 +291,7 @@ def taken_back(
         "targets": targets[dots - 1].tolist(),
         "order": _order(dots, moves),
         "cross_shard_pct": before and before["cross_shard_pct"],
-        "verdict": TOGETHER if picture["verdict"] == SCATTERED else picture["verdict"],
+        "verdict": "together" if picture["verdict"] == "scattered" else picture["verdict"],
         "cut_nets": [],
         "search": [],
         "division": None,

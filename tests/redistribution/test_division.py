@@ -67,6 +67,20 @@ def test_whole_groups_are_contracted_placed_and_refined(planner, kind):
     assert len(set(zip(onto, on_the_map[on_the_map >= 0], strict=True))) == len(set(onto)) == 30
 
 
+def test_the_candidates_of_a_trial_are_tested_on_what_it_has_left_out(planner):
+    """Each account trades within its ten, except that the newest 500 transfers are random."""
+    rng = np.random.default_rng(1)
+    tens = rng.permutation(ACCOUNTS).reshape(-1, 10) + 1
+    known = [rng.choice(rng.choice(tens), 2, replace=False) for _ in range(12_000)]
+    newest = [rng.choice(ACCOUNTS, 2, replace=False) + 1 for _ in range(500)]
+    division = recounted(planner, Sample.of(ACCOUNTS, known + newest), RANGES)
+    if division["compared_on"] == "trial":  # it leaves out 2,500, and two thirds of the random ones cross
+        winner = division["candidates"][0]
+        assert (winner["cut_pct"], winner["unseen_cut_pct"]) == (0, pytest.approx(13.3, abs=1.5))
+    else:
+        assert planner == "forecast" and all(one["unseen_cut_pct"] is None for one in division["candidates"])
+
+
 def test_the_multilevel_search_can_be_forced(planner):
     division = recounted(planner, traffic_of("planted"), RANGES, multilevel=True)
     assert (division["method"], division["candidates"]) == (SEARCHES[planner], [])

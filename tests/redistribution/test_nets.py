@@ -14,7 +14,7 @@ from consensus.redistribution.partitioner.move_list import explained
 from consensus.redistribution.partitioner.nets import Gains, Nets
 from consensus.redistribution.partitioner.planner import plan_of
 from consensus.redistribution.partitioner.traffic import Sample
-from consensus.redistribution.picture import grouping_of, verdict_of
+from consensus.redistribution.picture import Picture, grouping_of, verdict_of
 from tests.redistribution.planted import PLANNERS, after, plan
 
 ACCOUNTS, GROUP = 1_500, 10
@@ -164,3 +164,14 @@ def test_the_partners_of_large_nets_are_counted_without_holding_all_their_pairs(
         assert (
             rows == [[*pair, pair[0] in order[:turn]] for pair in sample.partners(account, len(rows))] != []
         )
+
+
+@pytest.mark.parametrize("name", ["a member pays another, and a fee", "a platform pays two of one group"])
+def test_the_lens_shows_a_group_with_the_account_that_is_in_all_its_nets(name):
+    load = Load(LOADS[name])
+    sample = load.draw()
+    lens = Picture(sample, RANGES, [1, 2, 3]).document()["lens"]
+    shown = {account - 1 for net in lens for account in net["accounts"]}
+    assert sorted(shown - {sample.uses().argmax()}) in np.sort(load.groups).tolist()
+    sent = [each for each in sample.transactions() if all(account - 1 in shown for account in each)]
+    assert sum(net["transactions"] for net in lens) == len(sent)

@@ -142,6 +142,8 @@ def test_sampled_dots_keep_the_groups_and_the_share(monkeypatch: pytest.MonkeyPa
     document = Picture(sample, RANGES, CLUSTERS).document(moves)
     assert len(document["dots"]) <= 700 and document["per_dot"] == 3
     assert document["owners"] == [RANGES[account - 1] + 1 for account in document["dots"]]
+    assert len(document["cut_nets"]) == picture.CUT_NETS_MAX
+    assert all(set(net["accounts"]) <= set(document["dots"]) for net in document["cut_nets"])
     assert (np.bincount(np.array(document["groups"]) + 1) >= 25).sum() >= 8
     for name, blocks in (("owners", RANGES), ("targets", placement_after(made))):
         ends = np.array(document[name])[np.array(document["ties"])]

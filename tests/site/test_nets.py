@@ -44,6 +44,12 @@ async def test_later_traffic_does_not_change_why(site: Site, nodes: Nodes) -> No
     nodes.record([[1, 9], [2, 40], [31, 9]])
     assert (await site.get("/api/map/accounts/9/")).json["transactions"] == 2
     assert await answers() == first
+    cards = [(await site.get(f"/api/map/accounts/{n}/?redistribution={plan['id']}")).json for n in (1, 9)]
+    assert [(card["is_of_plan"], card["nets"]) for card in cards] == [
+        (True, [{"accounts": [1, 2, 31], "transactions": 3}]),
+        (True, []),
+    ]
+    assert (await site.get("/api/map/accounts/1/?redistribution=none")).status == 404
 
 
 async def test_the_board_names_the_accounts_that_it_leaves_out_of_a_net(site: Site, nodes: Nodes) -> None:

@@ -530,7 +530,7 @@ def test_a_move_says_that_trial_transfers_were_counted() -> None:
     from bankweb.redistribution.models import Redistribution
     from bankweb.redistribution.moving.account_moves import _reason_text
 
-    assert _reason_text(Redistribution(own_traffic=True), 4, 1, 1, 4, 5) == (
+    assert _reason_text(Redistribution(own_traffic=True), [7, 4, 1, 1, 4, 5, 9]) == (
         "The plan counted its transactions, including the site's trial transfers of 0: 5 with cluster 1 and "
         "4 with cluster 4, where it was. After the move, one fewer crosses clusters."
     )
@@ -593,7 +593,7 @@ async def test_moved_account_is_described_with_its_savings(site: Site, leader: F
     gatherer().placement.update(1, 2, 1)
     description = await describe_placement(1)
     assert "It began in cluster 1." in description and "It lives in cluster 2" in description
-    assert "3 of them would cross clusters; 1 do now, so 2 fewer need two-phase commit" in description
+    assert "3 of them would cross; 1 do now" in description
 
 
 async def test_recent_transactions_are_all_counted_until_the_bank_is_reset(
@@ -615,7 +615,7 @@ async def test_recent_transactions_are_all_counted_until_the_bank_is_reset(
     loads().on_report(1, {"incarnation": 2}, [], 0)
     description = await describe_placement(1)
     assert description.startswith(
-        "Account 1 has not moved. It lives in cluster 1. The next plan would count none of its transfers."
+        "Account 1 has not moved. It lives in cluster 1. Its transfers of the last ten minutes: none."
     )
     assert re.search(
         r"The bank was reset on .* UTC: every account went back to its first cluster", description

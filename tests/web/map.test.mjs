@@ -316,6 +316,7 @@ test("the moves' caption tells of a lost leader, and of its successor until the 
   assert.equal(after(), "Cluster 2 has lost its leader. Its moves go on once another is elected.");
   assert.match(after({ k: "paxos.ballot", n: 6, b: [2, 6], silent: 4 }, leads(6, 2)), /^Cluster 2 lost its leader.* n6 is elected/);
   assert.match(captionIn(head, { ...MOVING, started: new Date(3_000).toISOString() }), /at the rim/);
+  assert.match(captionIn(head, { ...MOVING, reason: "the moves wait for batch 7" }), /^Cluster 2 lost its leader. The moves wait/);
   are("up", 4);
   assert.match(after(), /at the rim/);
 });
@@ -323,6 +324,9 @@ test("the moves' caption tells of a lost leader, and of its successor until the 
 test("groups are said to be whole only if they are", () => {
   const captionWith = (strays) => beatsOf({ ...CONTENT, batches: BATCHES.slice(strays) }).at(-1).caption;
   assert.deepEqual([0, 4, 30].map((strays) => /^(Each group|The groups|\d+ accounts)/.exec(captionWith(strays))[1].slice(0, 3)), ["Eac", "The", `${BATCHES.length} `]);
+  const owners = [2, ...Array(999).fill(1)];
+  const picture = { ...CONTENT.picture, owners, targets: owners, groups: owners.map(() => 0) };
+  assert.match(beatsOf({ ...CONTENT, picture, batches: [] }).at(-1).caption, /except for 1 account:/);
 });
 
 test("only batches that have flipped change an owner", () => {

@@ -7,7 +7,7 @@ import { framesOf, layoutOfFrame } from "../../static/js/map/division.js";
 import { frameFigures } from "../../static/js/map/divisionstory.js";
 import { crossing, tiesBetween } from "../../static/js/map/dots.js";
 import { figuresOf } from "../../static/js/map/figures.js";
-import { cornersOf, examplesOf, netsIn, weighed } from "../../static/js/map/nets.js";
+import { cornersOf, examplesOf, membersOf, netsIn, weighed } from "../../static/js/map/nets.js";
 import { beatsOf } from "../../static/js/map/story.js";
 
 const BOX = { width: 1240, height: 510, unit: 15 };
@@ -98,10 +98,17 @@ test("the whole net that is labelled stands far from the cut one", () => {
   assert.deepEqual([examples(near), examples(cut)], [[undefined, near], [cut, undefined]]);
 });
 
-test("a choice that a trial made says so, and counts no moves beside the plan's", () => {
-  const candidates = [["whole groups", 6.9], ["multilevel", 5.5]].map(([method, cut]) => ({ method, cut_pct: cut, moves: 777 }));
-  const division = { ...MULTILEVEL.division, candidates, compared_on: "trial", why: "" };
+test("a choice that a trial made shows each cut of known and of new transfers, and no moves beside the plan's", () => {
+  const candidates = [["whole groups", 6.9, 8.5], ["multilevel", 5.5, 8.6]].map(([method, cut, unseen]) => ({ method, cut_pct: cut, unseen_cut_pct: unseen, moves: 777 }));
+  const division = { ...MULTILEVEL.division, candidates, compared_on: "trial", why: "Because." };
   const { caption, frame } = beatsOf({ picture: { ...PICTURE, division }, run: RUN }).findLast(({ kind }) => kind === "divide");
-  assert.match(caption, /trial.*whole groups/);
-  assert.doesNotMatch(JSON.stringify(frameFigures(frame, division)), /777/);
+  assert.match(caption, /Whole groups.*Because/);
+  const { share, rate } = frameFigures(frame, division);
+  assert.deepEqual([share.values, rate.values], [["6.9 %", "8.5 %"], ["5.5 %", "8.6 %"]]);
+  assert.doesNotMatch(share.label + rate.label, /777/);
+});
+
+test("an account for fees in the lens is no member of its group", () => {
+  const nets = [[0, 1, 2], [0, 2, 3]].map((ends) => ({ ends }));
+  assert.deepEqual(membersOf(nets, { groups: [-1, 4, 4, 4] }), { members: [1, 2, 3], outsiders: [0] });
 });

@@ -64,12 +64,8 @@ async def contents_of(path: Path, last_us: int | None = None) -> list[dict[str, 
     contents = []
     for listed in reversed(rows):
         row = await records.find(listed.key)
-        page = await pictures.batches(row)
-        batches = page.batches
-        while len(page.batches) == pictures.BATCHES_MAX:
-            page = await pictures.batches(row, batches[-1].number + 1)
-            batches = batches + page.batches
-        run = page.redistribution
+        page = await pictures.batches(row, most=None)
+        run, batches = page.redistribution, page.batches
         contents.append(
             {"picture": await pictures.of(row), "run": run, "batches": batches, "series": row.series}
         )

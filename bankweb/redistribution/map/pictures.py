@@ -8,16 +8,16 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from bankweb.observatory.live import now_us
-from bankweb.orchestration.schemas import ClusterState
 from bankweb.redistribution import records, schemas
 from bankweb.redistribution.clusters import states
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.moving import documents, present
+from bankweb.redistribution.moving.reasons import transactions_of
 from bankweb.redistribution.moving.service import redistributions
 from bankweb.redistribution.names import names
 from bankweb.redistribution.records import PLANNING
 from bankweb.redistribution.traffic import coverage_of, gatherer, loads
-from consensus.protocol.types import AccountId, ClusterId
+from consensus.protocol.types import AccountId
 
 if TYPE_CHECKING:
     from consensus.redistribution.picture import PictureMembers
@@ -33,94 +33,68 @@ REUSE_PER_TRANSACTION_S: Final = 30e-6
 
 A picture of many transactions changes slowly, and computing it slows the load that it shows.
 """
-PARTNERS_MAX: Final = 30
 BATCHES_MAX: Final = 2_000
 
 
-class _LivePicture:
+class _Pictures:
+    """Makes the pictures of the present bank, and reuses each until its subject changes."""
+
     def __init__(self) -> None:
         self._lock = asyncio.Lock()
-        self._document: PictureMembers | None = None
-        self._subject: object = None
+        self._recent: tuple[object, PictureMembers] | None = None
         self._reused_until = 0.0
+        self._last: tuple[object, PictureMembers] | None = None
 
-    async def document(self) -> PictureMembers:
+    async def of_recent_traffic(self) -> PictureMembers:
         from consensus.redistribution.picture import Picture  # it needs NumPy
 
         traffic = gatherer()
-        placement = traffic.placement
         async with self._lock:
             await traffic.gather()
             few = traffic.few_transfers()
-            subject = (
-                traffic,
-                traffic.incarnation,
-                traffic.move_count,
-                placement.accounts,
-                few.count,
-                loads().began_ms,
-                placement.clusters,
-            )
-            if subject != self._subject or time.monotonic() > self._reused_until:
-                began, blocks = time.monotonic(), placement.blocks.copy()
+            subject = (_placement_version(), few.count, loads().began_ms)
+            if not self._recent or self._recent[0] != subject or time.monotonic() > self._reused_until:
+                began = time.monotonic()
+                blocks, clusters = traffic.placement.blocks.copy(), traffic.placement.clusters
                 window = await traffic.window()
-                is_few = few.count > 0 and bool(
-                    few.crosses(blocks).any() or not coverage_of(window).is_enough
-                )
-                self._document = await asyncio.to_thread(
-                    lambda: Picture(
-                        few if is_few else window, blocks, placement.clusters, is_few=is_few, names=names()
-                    ).document()
+                is_few = few.count > 0 and (few.crosses(blocks).any() or not coverage_of(window).is_enough)
+                drawn = few if is_few else window
+                document = await asyncio.to_thread(
+                    lambda: Picture(drawn, blocks, clusters, is_few=drawn is few, names=names()).document()
                 )
                 took_s = time.monotonic() - began
                 reuse_s = max(REUSE_MIN_S, REUSE_FACTOR * took_s, REUSE_PER_TRANSACTION_S * window.count)
-                self._subject, self._reused_until = subject, began + reuse_s
-        assert self._document is not None
-        return self._document
+                self._recent, self._reused_until = (subject, document), began + reuse_s
+            return self._recent[1]
 
-
-@cache
-def _live_picture() -> _LivePicture:
-    return _LivePicture()
-
-
-class _LastPicture:
-    """Caches the map of the last stored traffic, until that sample is replaced or an account moves."""
-
-    def __init__(self) -> None:
-        self._lock = asyncio.Lock()
-        self._document: PictureMembers | None = None
-        self._subject: object = None
-
-    async def document(self) -> PictureMembers | None:
-        traffic = gatherer()
+    async def of_last_traffic(self) -> PictureMembers | None:
         async with self._lock:
             if (last := (await present.subject()).last) is None:
                 return None
-            placement = traffic.placement
-            subject = (last, traffic.move_count, placement.accounts, placement.clusters)
-            if subject != self._subject:
-                frozen = placement.frozen()
-                self._document = await asyncio.to_thread(lambda: last.picture(frozen, names()).document())
-                self._subject = subject
-            return self._document
+            subject = (_placement_version(), last)
+            if not self._last or self._last[0] != subject:
+                placement = gatherer().placement.frozen()
+                document = await asyncio.to_thread(lambda: last.picture(placement, names()).document())
+                self._last = subject, document
+            return self._last[1]
+
+
+def _placement_version() -> object:
+    traffic = gatherer()
+    return traffic.incarnation, traffic.move_count, traffic.placement.accounts, traffic.placement.clusters
 
 
 @cache
-def _last_picture() -> _LastPicture:
-    return _LastPicture()
+def _pictures() -> _Pictures:
+    return _Pictures()
 
 
 async def live(*, last_traffic: bool = False) -> schemas.Picture:
-    document = await _last_picture().document() if last_traffic else None
-    picture = msgspec.convert(document or await _live_picture().document(), schemas.Picture)
-    picture.states = await _states(picture.clusters)
-    return picture
-
-
-async def _states(cluster_ids: list[ClusterId]) -> list[ClusterState]:
+    document = await _pictures().of_last_traffic() if last_traffic else None
+    picture = msgspec.convert(document or await _pictures().of_recent_traffic(), schemas.Picture)
     standings = await states.standings()
-    return [standings[cluster].state for cluster in cluster_ids]
+    picture.states = [standings[cluster].state for cluster in picture.clusters]
+    return picture
 
 
 def _unstored(picture: PictureMembers) -> schemas.StoredPicture:
@@ -136,7 +110,7 @@ async def of(row: Redistribution) -> schemas.StoredPicture:
     if row.picture is None and planning is not None and planning.row.key == row.key:
         row = planning.row
         if row.picture is None:
-            return _unstored(planning.picture or await _live_picture().document())
+            return _unstored(planning.picture or await _pictures().of_recent_traffic())
     if row.picture is not None:
         return msgspec.json.decode(records.inflated(row.picture), type=schemas.StoredPicture)
     # It has no plan, or one of an earlier release, of which only the moves are known.
@@ -154,9 +128,9 @@ async def of(row: Redistribution) -> schemas.StoredPicture:
     return _unstored(await asyncio.to_thread(picture.document, moves))
 
 
-async def batches(row: Redistribution, after: int = 0) -> schemas.MoveBatches:
+async def batches(row: Redistribution, after: int = 0, most: int | None = BATCHES_MAX) -> schemas.MoveBatches:
     read_us = now_us()
-    parts = await records.parts_of(row, after, BATCHES_MAX)
+    parts = await records.parts_of(row, after, most)
     dot_of = {account: dot for dot, account in enumerate((await of(row)).dots)} if parts else {}
     following = parts[-1].number + 1 if parts else after
     return schemas.MoveBatches(
@@ -181,20 +155,27 @@ async def batches(row: Redistribution, after: int = 0) -> schemas.MoveBatches:
     )
 
 
-async def account(number: AccountId, limit: int = PARTNERS_MAX) -> schemas.AccountPartners:
-    """An account's most frequent recent partners. Raises a Problem (404) if there is no such account."""
-    from consensus.redistribution.picture import heaviest  # it needs NumPy
+async def account(number: AccountId, limit: int, redistribution: str) -> schemas.AccountPartners:
+    """An account's most frequent partners. Raises a Problem (404) for an unknown account or plan."""
+    from consensus.redistribution.partitioner.traffic import Sample  # they need NumPy
+    from consensus.redistribution.picture import heaviest
 
     traffic = gatherer()
     placement = traffic.placement
     await traffic.gather_for(number)
-    sample = await traffic.recent_transactions_of(number)
+    plan = (await records.find(redistribution)).plan if redistribution else None
+    stored = await asyncio.to_thread(lambda: transactions_of(records.unpacked(plan) or {}, number))
+    if stored is None:
+        sample = await traffic.recent_transactions_of(number)
+    else:  # a reset may have taken accounts away
+        sample = Sample.of(placement.accounts, (each for each in stored if max(each) <= placement.accounts))
     partners = await asyncio.to_thread(sample.partners, number - 1, placement.accounts)
     name_of = await asyncio.to_thread(names)
     return schemas.AccountPartners(
         account=number,
         name=name_of.get(number),
         cluster=placement.owner(number),
+        is_of_plan=stored is not None,
         partner_count=len(partners),
         transactions=sample.count,
         nets=msgspec.convert(await asyncio.to_thread(heaviest, sample, schemas.NETS_MAX), list[schemas.Net]),

@@ -6,6 +6,7 @@ The moves come from the batches of the redistributions that are stored in this s
 import asyncio
 import datetime
 from collections import Counter
+from collections.abc import Callable
 from typing import Any, Final
 
 import msgspec
@@ -54,7 +55,7 @@ async def moves_of(account: AccountId, limit: int = 20) -> list[dict[str, Any]]:
     * ``text``: the reason for the move.
     * ``url``: the page with the full explanation.
     """
-    started = _started_since_reset().defer("events", "series", "picture")
+    started = _started_since_reset().exclude(plan=None).defer("events", "series", "picture")
     by_people, by_trigger = started.exclude(records.AUTOMATIC), started.filter(records.AUTOMATIC)
     redistributions = await store.read(lambda: [*by_people[:PLANS_MAX], *by_trigger[:PLANS_MAX]])
     redistributions.sort(key=lambda row: row.pk, reverse=True)
@@ -62,7 +63,7 @@ async def moves_of(account: AccountId, limit: int = 20) -> list[dict[str, Any]]:
     for redistribution in redistributions:
         if len(moves) == limit:
             break
-        move = await asyncio.to_thread(_find_move, redistribution, account)
+        move = await asyncio.to_thread(_find_move, redistribution.plan, account)
         batch = await records.find_batch_of_account(redistribution, account) if move else None
         is_moving = batch is not None and not batch.phase and redistribution.ended is None
         if move and batch and (is_moving or account in batch.moved):
@@ -94,34 +95,25 @@ def _explanation_url(redistribution: Redistribution, account: AccountId) -> str:
     return f"{reverse('redistribution', args=[redistribution.key])}?account={account}#why"
 
 
-def _find_move(redistribution: Redistribution, account: AccountId) -> list[int] | None:
-    if redistribution.plan is None:
-        return None
-    plan_json = records.inflated(redistribution.plan)
-    moves = msgspec.json.decode(plan_json, type=_PlanMoves).moves
+def _find_move(plan: bytes, account: AccountId) -> list[int] | None:
+    moves = msgspec.json.decode(records.inflated(plan), type=_PlanMoves).moves
     return next((move for move in moves if move[0] == account), None)  # a move starts with its account
 
 
 def _describe_move(redistribution: Redistribution, move: list[int], batch: MoveBatch) -> dict[str, Any]:
-    account, source, target, tx_saved, tx_with_source, tx_with_target, _load = move
+    account, source, target, *_ = move
     return {
         "source": source,
         "target": target,
         "at": datetime.datetime.fromtimestamp(batch.began_s, datetime.UTC) if batch.began_s else None,
-        "text": _reason_text(redistribution, source, target, tx_saved, tx_with_source, tx_with_target),
+        "text": _reason_text(redistribution, move),
         "phase": "done" if batch.phase else "moving",
         "url": _explanation_url(redistribution, account),
     }
 
 
-def _reason_text(
-    redistribution: Redistribution,
-    source: int,
-    target: int,
-    tx_saved: int,
-    tx_with_source: int,
-    tx_with_target: int,
-) -> str:
+def _reason_text(redistribution: Redistribution, move: list[int]) -> str:
+    _, source, target, tx_saved, tx_with_source, tx_with_target, _ = move
     if redistribution.undoes:
         return f"An earlier move was undone, returning it to cluster {target}."
     if redistribution.purpose != records.PLAN:
@@ -150,48 +142,28 @@ async def describe_placement(account: AccountId) -> str:
     await gatherer().gather_for(account)
     placement, sample = gatherer().placement, await gatherer().recent_transactions_of(account)
     transactions = await asyncio.to_thread(sample.transactions)
-    location = f"It lives in cluster {placement.owner(account)}"
-    times_moved = placement.epoch(account)  # an account's epoch counts its moves
     opening = f"Account {account} has not moved."
-    savings = ""
-    if times_moved:
+    if times_moved := placement.epoch(account):  # an account's epoch counts its moves
         how_often = "once" if times_moved == 1 else f"{times_moved:,} times"
-        initial_count, current_count = await asyncio.to_thread(
-            lambda: [
-                sum(len(set(map(cluster_of, accounts))) > 1 for accounts in transactions)
-                for cluster_of in (placement.home, placement.owner)
-            ]
-        )
         opening = (
             f"Account {account} has moved {how_often}. The site lists only its own recent plans, and not"
             f" those of scenarios and commands. It began in cluster {await home_of(account)}."
         )
-        savings = _savings_text(initial_count, current_count)
-    sentences = [opening]
-    if transactions:
-        others = ({placement.owner(each) for each in some if each != account} for some in transactions)
-        counts = await asyncio.to_thread(Counter, (cluster for some in others for cluster in some))
-        counts_text = ", ".join(f"{count:,} with cluster {each}" for each, count in counts.most_common())
-        sentences += [
-            f"{location}. The next plan would count these of its transfers: {counts_text}.",
-            savings,
-        ]
-    else:
-        sentences.append(f"{location}. The next plan would count none of its transfers.")
+    others = ({placement.owner(each) for each in some if each != account} for some in transactions)
+    counts = await asyncio.to_thread(Counter, (cluster for some in others for cluster in some))
+    listed = ", ".join(f"{count:,} with cluster {each}" for each, count in counts.most_common()) or "none"
+    location = f"It lives in cluster {placement.owner(account)}."
+    sentences = [opening, location, f"Its transfers of the last ten minutes: {listed}."]
+
+    def crossing(cluster_of: Callable[[AccountId], int]) -> int:
+        return sum(len(set(map(cluster_of, accounts))) > 1 for accounts in transactions)
+
+    if times_moved and transactions:
+        at_first, now = await asyncio.to_thread(lambda: (crossing(placement.home), crossing(placement.owner)))
+        sentences.append(
+            f"Had all accounts stayed where they began, {at_first:,} of them would cross; {now:,} do now."
+        )
     return " ".join(filter(None, [*sentences, await reset_in_words()]))
-
-
-def _savings_text(initial_count: int, current_count: int) -> str:
-    """Compare how many of an account's transactions cross clusters, in the initial and current placement."""
-    comparison = (
-        f"Had all accounts stayed where they began, {initial_count:,} of them would cross clusters;"
-        f" {current_count:,} do now"
-    )
-    if current_count < initial_count:
-        tx_saved = initial_count - current_count
-        fewer = "one fewer needs" if tx_saved == 1 else f"{tx_saved:,} fewer need"
-        return f"That is why it moved. {comparison}, so {fewer} two-phase commit."
-    return f"{comparison}: its partners have changed since it moved, or it moved to even out the load."
 
 
 async def reset_in_words() -> str:

@@ -54,6 +54,13 @@ async def explain_move(row: Redistribution, account: AccountId) -> MoveReason:
     )
 
 
+def transactions_of(plan: dict[str, Any], account: AccountId) -> list[list[int]] | None:
+    """Those of ``account`` in the window of ``plan``; None if the plan has not stored its window."""
+    if "window" not in plan:
+        return None
+    return [sorted(accounts) for accounts in msgspec.json.decode(plan["window"]) if account in accounts]
+
+
 def explain_place(row: Redistribution, plan: dict[str, Any], account: AccountId) -> dict[str, Any]:
     """The group and the transactions of ``account`` in the window of ``plan``, as far as they were stored.
 
@@ -72,8 +79,7 @@ def explain_place(row: Redistribution, plan: dict[str, Any], account: AccountId)
         members = [dot for dot, each in enumerate(groups) if each == group]
         place["members"] = len(members)
         place["group"] = [Counter(each[dot] for dot in members).most_common() for each in (owners, targets)]
-    if "window" in plan:
-        own = [sorted(accounts) for accounts in msgspec.json.decode(plan["window"]) if account in accounts]
+    if (own := transactions_of(plan, account)) is not None:
         nets = Counter(map(tuple, own)).most_common()
         place["nets"] = [{"accounts": accounts, "transactions": count} for accounts, count in nets]
         place["transactions"] = len(own)
@@ -90,19 +96,16 @@ def _describe_partners(plan: dict[str, Any], moves: list[Move], index: int) -> l
 
     The plan stores them only for its first moves.
     """
-    move_index_of = {move.account: move_index for move_index, move in enumerate(moves)}
+    earlier = {move.account for move in moves[:index]}
+    following = {move.account for move in moves[index + 1 :] if move.target == moves[index].target}
     partners = plan["partners"][index] if index < len(plan.get("partners", ())) else ()
     return [
         {
             "account": partner,
             "transactions": count,
             "cluster": cluster,
-            # Whether the partner moves to the same cluster later.
-            "follows": partner in move_index_of
-            and move_index_of[partner] > index
-            and moves[move_index_of[partner]].target == moves[index].target,
-            # Whether the partner moves before this account does.
-            "preceded": partner in move_index_of and move_index_of[partner] < index,
+            "follows": partner in following,
+            "preceded": partner in earlier,
         }
         for partner, count, cluster in partners
     ]
@@ -120,24 +123,16 @@ def _load_shares(
     initial_loads = plan["weights"][0] if "weights" in plan else ()
     if not initial_loads or len(clusters) != len(initial_loads):
         return None
-    load_by_cluster = dict(zip(clusters, initial_loads, strict=True))
-    total_load = max(1.0, float(sum(load_by_cluster.values())))
-    move = moves[index]
-
-    def current_shares() -> dict[int, float]:
-        return {
-            cluster: round(100 * load_by_cluster[cluster] / total_load, 2)
-            for cluster in (move.source, move.target)
-        }
-
-    for earlier_move in moves[:index]:
-        load_by_cluster[earlier_move.source] -= earlier_move.load
-        load_by_cluster[earlier_move.target] += earlier_move.load
-    before = current_shares()
-    load_by_cluster[move.source] -= move.load
-    load_by_cluster[move.target] += move.load
-    after = current_shares()
+    loads = dict(zip(clusters, initial_loads, strict=True))
+    for earlier in moves[:index]:
+        loads[earlier.source] -= earlier.load
+        loads[earlier.target] += earlier.load
+    move, pct = moves[index], 100 / max(1.0, sum(initial_loads))
     return [
-        {"cluster": cluster_id, "before": before[cluster_id], "after": after[cluster_id]}
-        for cluster_id in before
+        {
+            "cluster": each,
+            "before": round(pct * loads[each], 2),
+            "after": round(pct * (loads[each] + gain), 2),
+        }
+        for each, gain in ((move.source, -move.load), (move.target, move.load))
     ]

@@ -28,7 +28,7 @@ WHOLE_GROUPS: Final = "whole groups"
 BY_LIMITS: Final = "It keeps the limits on accounts and load better."
 BY_COST: Final = "Of the results that keep the limits best, it costs least in cut nets and moves."
 BY_COST_WITH_LOAD: Final = "It costs least in cut nets, moves and uneven load together."
-BY_CHANCE: Final = "The other method's lead is so small that it may be chance."
+BY_CHANCE: Final = "Its rival's lead can come from fitting chance transfers, which do not recur."
 GROUPED_MAX: Final = 50_000
 """The most accounts with traffic among which the planner looks for groups of trading partners.
 

@@ -73,7 +73,7 @@ def division(seen: Sample, current: Ids, target: Ids, placed: Placed, dots: Ints
         "accounts": len(placed.accounts),
         **_cut(seen, current),
         "steps": steps,
-        "candidates": _candidates(contest) if contest else [],
+        "candidates": _candidates(contest, seen) if contest else [],
         "compared_on": "trial" if contest and contest.is_of_trial else "window",
         "why": contest.why if contest else "",
     }
@@ -91,13 +91,15 @@ def _moved(
     return {"moved": len(np.unique(vertex_of[before != after])), "moves": moves.tolist(), **_cut(seen, after)}
 
 
-def _candidates(contest: Contest) -> list[dict[str, Any]]:
+def _candidates(contest: Contest, seen: Sample) -> list[dict[str, Any]]:
     window, room = contest.busy.window, contest.busy.room
+    unseen = seen.select(np.arange(seen.count) >= window.count)  # what a trial has held out
     targets = [contest.busy.target(candidate.part) for candidate in contest.candidates]
     return [
         {
             "method": candidate.method,
             **_cut(window, target),
+            "unseen_cut_pct": _cut(unseen, target)["cut_pct"] if contest.is_of_trial else None,
             "moves": room.moves(target),
             "load_imbalance_pct": window.figures(target, room.k)["load_imbalance_pct"],
         }

@@ -49,7 +49,7 @@ export function wayOf({ lands, bend, flows }, flow, unit) {
 }
 
 /** One group with its nets, tied to the `disc` where it stands on the map. */
-export function drawLens(paint, { disc, nets, ...lens }, scene, { unit }) {
+export function drawLens(paint, { disc, nets, members, outsiders, ...lens }, scene, { unit }) {
   const { air, colours } = paint;
   if (disc) {
     const rim = polar(disc, disc.r, Math.atan2(lens.y - disc.y, lens.x - disc.x));
@@ -58,8 +58,9 @@ export function drawLens(paint, { disc, nets, ...lens }, scene, { unit }) {
   }
   paint.circle(air, lens, { fill: colours.surface, stroke: colours.text, width: 2 });
   const places = drawRing(paint, lens, nets, scene);
-  const clusters = new Set([...places.keys()].map((dot) => scene.owners[dot])).size;
-  const lines = [`one group, in ${clusters} cluster${clusters === 1 ? "" : "s"}`, tallyOf(nets, scene.owners)];
+  const clusters = new Set(members.map((dot) => scene.owners[dot])).size;
+  const guests = outsiders.length ? `with ${outsiders.length} outsider${outsiders.length === 1 ? "" : "s"}: ` : "";
+  const lines = [`one group, in ${clusters} cluster${clusters === 1 ? "" : "s"}`, guests + tallyOf(nets, scene.owners)];
   lines.forEach((line, index) => paint.label(line, paint.labelBox(line, { ...lens, r: lens.r + 1.6 * unit * index }, 1.05 * unit)));
   return places;
 }

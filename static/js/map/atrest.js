@@ -49,7 +49,7 @@ function clustersCaption({ now, meanwhile, drained = [], down = [] }) {
 /** For each verdict: what the traffic is like, and what follows from that. */
 const FINDINGS = {
   together: (_, { cross_shard_pct: share }) => [
-    `${share < RARE_PCT ? "Those who pay each other share" : "Each group shares"} a cluster.`,
+    share < RARE_PCT ? "Most who pay each other share a cluster." : "The groups are together.",
     share > 0 ? "Only the red transfers cross." : "No transfer crosses.",
   ],
   scattered: (picture, last) => [

@@ -30,6 +30,7 @@ export class AccountCard extends EventTarget {
    * @param {import("./motion.js").MapPicture} picture
    * @param {object} [sources]
    * @param {(account: number) => Promise<object>} [sources.partners] all of them, as from /api/map/accounts/N/
+   * @param {string} [sources.period] when those were counted, if not as by that route
    * @param {(account: number) => Element[]} [sources.links]
    * @param {(account: number | "") => void} [sources.onChoice]
    */
@@ -82,8 +83,10 @@ export class AccountCard extends EventTarget {
     const { picture, owners } = this.picture.scene;
     const clusters = new Set(ends.map((dot) => owners[dot])).size;
     const state = clusters > 1 ? `It is cut: its accounts are in ${clusters} clusters.` : "Here it is whole, in one cluster.";
+    const groups = new Set(ends.map((dot) => picture.groups[dot]).filter((group) => group >= 0)).size;
+    const cause = clusters > 1 && groups > 1 ? ` They belong to ${groups} different groups.` : "";
     text(this.parts.title, `A net of ${ends.length}`);
-    text(this.parts.where, `${transfers(weight)} had exactly these accounts. ${state}`);
+    text(this.parts.where, `${transfers(weight)} had exactly these accounts. ${state}${cause}`);
     this.parts.partners.replaceChildren(make("span"), ...ends.map((dot) => chipOf(picture.dots[dot], owners[dot])));
   }
 
@@ -123,6 +126,7 @@ export class AccountCard extends EventTarget {
     text(this.parts.title, this.told?.name ?? picture.names?.[this.account] ?? `Account ${this.account}`);
     this.parts.title.classList.toggle("is-long", this.parts.title.textContent.length > 20);
     text(this.parts.where, isOwnDot ? whereabouts(picture, dot, owners[dot]) : `${told ? `In cluster ${told.cluster}. ` : ""}The map has too few dots for all, so another stands for it.`);
+    if (isOwnDot && focus.nets.length < told?.nets.length) this.parts.where.append(" Nets with accounts that have no dot are not drawn.");
     const chips = partners.slice(0, PARTNERS_LISTED).map((partner) => chipOf(partner.name ?? partner.account, partner.cluster));
     this.parts.partners.replaceChildren(make("span", {}, this.#summaryOf(partners, owners[dot])), ...chips);
   }
@@ -139,12 +143,13 @@ export class AccountCard extends EventTarget {
 
   #summaryOf(partners, owner) {
     if (this.sources.partners && !this.told) return this.failure || "Counting its partners…";
-    if (partners.length === 0) return "No partner is known.";
+    const period = this.told?.is_of_plan ? "in the plan's traffic" : this.sources.period ?? "in the last ten minutes";
+    if (partners.length === 0) return this.told ? `No transfer ${period} has this account.` : "It is in none of the transfers drawn.";
     const elsewhere = partners.filter(({ cluster }) => cluster !== owner);
     const away = `${count(elsewhere.length)} of ${count(partners.length)} partners elsewhere`;
     if (!this.told?.partners.length) return `In the transfers drawn, ${away}`;
     if (this.told.partner_count > partners.length) return `${count(this.told.partner_count)} partners`;
-    return `${transfers(this.told.transactions)} in the last ten minutes; ${away}`;
+    return `${transfers(this.told.transactions)} ${period}; ${away}`;
   }
 
   /** Left and right go by number, and with Shift span a range. Up and down go to a partner. */

@@ -27,33 +27,43 @@ const CAPTIONS = {
       ? "The vertices unfold into their accounts again."
       : `The vertices unfold, level by level. On each, ${refinerOf(division).replace("The", "the")} moves those that lower the cut.`,
   refine: ({ moved }, division) =>
-    `${refinerOf(division)} tries single accounts in other clusters, and ${moved ? `moves ${count(moved)}: to lower the cut, spare a move or keep the balance` : "finds no move that pays"}.`,
+    `${refinerOf(division)} tries single accounts in other clusters, and ${moved ? `reassigns ${count(moved)}: to lower the cut, spare a move or keep the balance` : "finds no move that pays"}.`,
   settle: ({ moved }) => `The price of a move and the limits of the plan give ${accounts(moved)} another cluster.`,
-  choice: (_, { candidates: [{ method }], why, compared_on: comparedOn }) =>
-    `${comparedOn === "trial" ? "A trial on older transfers" : "The planner"} chose “${method}”. ${why}`,
+  choice(_, { candidates: [{ method, moves }, rival], why }) {
+    const name = method[0].toUpperCase() + method.slice(1);
+    return `“${name}” won${moves < rival.moves ? ", with fewer moves" : ""}. ${why}`;
+  },
 };
 
 export const frameCaption = (frame, division) => CAPTIONS[frame.kind](frame, division);
 
 export const frameFacts = ({ method }) => `on paper only · method: ${method}`;
 
+/** A trial's candidates show their over-fitting. Their moves are not those of the plan, which the next beat counts. */
+function candidateFigure({ method, cut_pct: cut, unseen_cut_pct: unseen, moves }, place) {
+  const name = `${place ? "not chosen" : "chosen"}: ${method}`;
+  return Number.isFinite(unseen)
+    ? { values: [cut, unseen].map(precisely), label: `${name}\ncut: known → new transfers` }
+    : { values: [precisely(cut)], label: `${name}, ${count(moves)} moves` };
+}
+
 /** @returns {import("./figures.js").Figures} */
-export function frameFigures(frame, { cut_pct: before, transactions, candidates, compared_on: comparedOn }) {
+export function frameFigures(frame, { cut_pct: before, transactions, candidates }) {
   const meters = [{ was: before, value: frame.cut_pct }];
   if (frame.kind === "choice") {
-    const [share, rate] = candidates.map(({ method, cut_pct: cut, moves }, place) => ({
-      values: [precisely(cut)],
-      // A trial's moves are not those of the plan, which the next beat counts.
-      label: `${place ? "not chosen" : "chosen"}: ${method}, ${comparedOn === "trial" ? "cut in the trial" : `${count(moves)} moves`}`,
-    }));
-    return { share, rate, meters: candidates.map(({ cut_pct: value }) => ({ was: before, value })) };
+    const [share, rate] = candidates.map(candidateFigure);
+    return {
+      share,
+      rate,
+      meters: candidates.map((one) => ({ was: before, value: one.unseen_cut_pct ?? one.cut_pct })),
+    };
   }
   const cuts = frame.kind === "contract" ? [before] : [before, frame.cut_pct];
   return {
     share: { values: cuts.map(precisely), label: `the cut, of ${count(transactions)} transfers` },
     rate: {
       values: [count(frame.vertices)],
-      label: frame.level ? `vertices, joined by ${count(frame.nets)} transfers` : "accounts",
+      label: frame.level ? `vertices, joined by ${count(frame.nets)} transfers` : "accounts in the hypergraph",
     },
     meters,
   };

@@ -94,8 +94,8 @@ export function sizesAfter({ clusters, sizes }, flipped) {
 export const isCut = (ends, owners) => ends.some((dot) => owners[dot] !== owners[ends[0]]);
 export const crossing = (ties, owners) => ties.filter((ends) => isCut(ends, owners)).length;
 
-/** The share of the groups' accounts that are in their group's main cluster; NaN without groups. */
-export function shareAtHome({ groups }, owners) {
+/** The number of dots that are not in their group's main cluster. */
+export function straysOf({ groups }, owners) {
   const tallies = new Map();
   groups.forEach((group, dot) => {
     if (group < 0) return;
@@ -103,8 +103,11 @@ export function shareAtHome({ groups }, owners) {
     tallies.get(group).set(owners[dot], (tallies.get(group).get(owners[dot]) ?? 0) + 1);
   });
   const atHome = [...tallies.values()].reduce((sum, tally) => sum + Math.max(...tally.values()), 0);
-  return atHome / groups.filter((group) => group >= 0).length;
+  return groups.filter((group) => group >= 0).length - atHome;
 }
+
+/** The share of the groups' accounts that are in their group's main cluster; NaN without groups. */
+export const shareAtHome = (picture, owners) => 1 - straysOf(picture, owners) / picture.groups.filter((group) => group >= 0).length;
 
 /** The dots that are used far more than the others, busiest first. */
 export function hubsOf({ loads }) {

@@ -95,9 +95,10 @@ function predictionLabel({ run, isOld }) {
   if (run.status === "refused") return `would ${isOld ? "have had to " : ""}cross clusters with the best plan`;
   const { low_pct: low, high_pct: high } = run.predicted;
   const range = high - low > SURE_POINTS ? `: likely ${Math.round(low)} to ${percent(high)}` : "";
-  return isOver(run)
-    ? `of transfers across clusters, before and as predicted${range}`
-    : `would cross clusters${range || ", says the plan"}`;
+  // A longer label would reach the plan's arrows.
+  if (isOver(run))
+    return range ? `across clusters, as predicted${range}` : "of transfers across clusters, before and as predicted";
+  return `would cross clusters${range || ", says the plan"}`;
 }
 
 /** The load on the busiest cluster, for a plan that only evens it out; else null. */

@@ -22,7 +22,7 @@ import { make } from "../base/dom.js";
 import { drawFlows, drawHubNames, drawLens, drawMovers } from "./annotations.js";
 import { layoutOfFrame } from "./division.js";
 import { dotNear, hubsOf } from "./dots.js";
-import { dotsOf, netsIn, NUMBERED_PX } from "./nets.js";
+import { dotsOf, membersOf, netsIn, NUMBERED_PX } from "./nets.js";
 import { layoutOf } from "./territories.js";
 import { along, Paint } from "./paint.js";
 import { TieDrawing, TIES_MAX } from "./ties.js";
@@ -401,8 +401,9 @@ export class MapPicture extends EventTarget {
   /** While the dots regroup, it is tied to none. Returns the places of its dots. */
   #drawLens(isAtRest) {
     const { layout, lensNets: nets, scene } = this;
-    const disc = isAtRest && this.#discOf(nets[0].ends[0]);
-    return drawLens(this.paint, { ...layout.lens, disc, nets }, scene, this.box);
+    const { members, outsiders } = membersOf(nets, scene.picture);
+    const disc = isAtRest && this.#discOf(members[0]);
+    return drawLens(this.paint, { ...layout.lens, disc, nets, members, outsiders }, scene, this.box);
   }
 
   #hubsInSight() {

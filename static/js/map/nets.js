@@ -33,6 +33,14 @@ export const weighed = (ties) =>
 
 export const dotsOf = (nets) => [...new Set(nets.flatMap(({ ends }) => ends))];
 
+/** The dots of the lens's `nets` that are of its group, and the others, such as an account for fees. */
+export function membersOf(nets, { groups }) {
+  const [members, ...others] = [...Map.groupBy(dotsOf(nets), (dot) => groups[dot])]
+    .sort(([a, some], [b, more]) => (a < 0) - (b < 0) || more.length - some.length)
+    .map(([, dots]) => dots);
+  return { members, outsiders: others.flat() };
+}
+
 /** Such as "92 nets, 61 cut". */
 export function tallyOf(nets, owners) {
   const cut = nets.filter(({ ends }) => isCut(ends, owners)).length;
@@ -101,8 +109,20 @@ export function drawHull({ air, colours }, points, { crosses, rim, alpha = 1, wi
   air.setLineDash([]);
 }
 
+/** Those of `hulls` that pass within `rim` of the fewest other accounts of a ring. */
+function clearest(hulls, places, rim) {
+  const reaches = (a, b, at) =>
+    Math.abs((b.x - a.x) * (at.y - a.y) - (b.y - a.y) * (at.x - a.x)) < rim * Math.hypot(b.x - a.x, b.y - a.y);
+  const strangers = hulls.map(({ ends }) => {
+    const corners = cornersOf(ends.map((dot) => places.get(dot)));
+    const isReached = (at) => corners.some((a, index) => reaches(a, corners.at(index - 1), at));
+    return [...places].filter(([dot, at]) => !ends.includes(dot) && isReached(at)).length;
+  });
+  return hulls.filter((_, index) => strangers[index] === Math.min(...strangers));
+}
+
 /**
- * The accounts of `nets` on a ring, where no hull covers a stranger. A typical hull stands out.
+ * The accounts of `nets` on a ring, where no hull encloses a stranger. One hull stands out, and its accounts are ringed.
  * The dots are sorted by the picture's owners, so they keep their places whatever `owners` are shown. Returns those places.
  */
 export function drawRing(paint, circle, nets, { picture, owners }) {
@@ -113,7 +133,7 @@ export function drawRing(paint, circle, nets, { picture, owners }) {
   );
   const strength = Math.min(1, 2.6 / Math.sqrt(nets.length));
   const hulls = nets.filter(({ ends }) => ends.length > 2);
-  const first = typical(hulls, (dot) => places.get(dot));
+  const first = typical(clearest(hulls, places, 1.35 * r), (dot) => places.get(dot));
   const hull = ({ ends }, style) =>
     drawHull(
       paint,
@@ -129,6 +149,8 @@ export function drawRing(paint, circle, nets, { picture, owners }) {
   if (first) hull(first, { rim: 1.35 * r, width: 2.5, standsOut: nets.length > FEW_NETS });
   for (const [dot, place] of places) {
     paint.circle(paint.air, place, { fill: paint.hue(owners[dot]) });
+    if (first?.ends.includes(dot) && nets.length > FEW_NETS)
+      paint.circle(paint.air, place, { stroke: paint.colours.text, width: 2.5 });
     if (r >= NUMBERED_PX) paint.number(picture.dots[dot], place);
   }
   return places;

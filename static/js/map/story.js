@@ -18,7 +18,7 @@
  */
 
 import { count } from "../base/format.js";
-import { crossing, flippedAt, flippedBy, FLOWS_MAX, flowsBetween, frozenAt, ownersAfter, shareAtHome } from "./dots.js";
+import { crossing, flippedAt, flippedBy, FLOWS_MAX, flowsBetween, frozenAt, ownersAfter, shareAtHome, straysOf } from "./dots.js";
 import { fewCaption, isGrouped, lastTrafficOf, oneClusterCaption, presentCaption, presentFacts, RARE_PCT } from "./atrest.js";
 import { framesOf } from "./division.js";
 import { frameCaption, frameFacts } from "./divisionstory.js";
@@ -30,8 +30,8 @@ const LASTS_MS = { traffic: 2_400, groups: 3_400, plan: 3_000, result: 3_000 };
 /** Moves that are over play again in their real time, within these bounds. */
 const REPLAY_MS = { least: 1_200, most: 9_000 };
 const LANDING_MS = 1_700;
-/** Groups are whole, or nearly, if these shares of their accounts are in their group's main cluster. */
-const AT_HOME = { whole: 0.99, nearly: 0.9 };
+/** Groups are nearly whole if this share of their accounts is in their group's main cluster. */
+const NEARLY_WHOLE = 0.9;
 /** A plan that saves fewer percentage points than these across clusters was accepted for another reason. */
 const SAVED_MIN = 3;
 /** A smaller share of unseen accounts is not worth telling. */
@@ -77,10 +77,10 @@ export function isForBalance(run) {
 
 const wouldSlow = ({ before, predicted }) => predicted?.cross_shard_pct > before?.cross_shard_pct;
 
-/** The first of `words` if the groups are whole, the second if they nearly are, or else the third. */
+/** The first of `words` if the groups are whole, the second if they nearly are, or else the third. A sample cannot show the first. */
 function byWholeness(picture, owners, words) {
   const share = shareAtHome(picture, owners);
-  return words[share >= AT_HOME.whole ? 0 : share >= AT_HOME.nearly ? 1 : 2];
+  return words[share === 1 && picture.per_dot === 1 ? 0 : share >= NEARLY_WHOLE ? 1 : 2];
 }
 
 /** Its shares are 0 %, but of no transfer. */
@@ -156,7 +156,8 @@ function failoverCaption(failovers) {
 }
 
 function moveCaption({ picture, run, failovers = [] }, tense) {
-  if (run.reason && !isOver(run)) return sentence(run.reason);
+  const loss = failovers.length > 0 ? `Cluster ${failovers[0].cluster} lost its leader. ` : "";
+  if (run.reason && !isOver(run)) return loss + sentence(run.reason);
   if (run.status === "paused") return "Paused. What has moved stays moved, and the bank keeps serving.";
   if (run.step === "measuring") return "The last batch is committed. The bank measures what it has gained.";
   if (failovers.length > 0 && !isOver(run)) return failoverCaption(failovers);
@@ -176,6 +177,13 @@ function stayingSentence({ options, progress }) {
   return staying ? ` The other ${count(staying)} of the plan's ${count(staying + progress.total)} stayed.` : "";
 }
 
+function groupsOutcome(picture, owners, moved, tense) {
+  const except = picture.per_dot === 1 ? `, except for ${accounts(straysOf(picture, owners))}` : "";
+  return byWholeness(picture, owners, [
+    tense("Each group now lives in one cluster", "Each group got one cluster"), `The groups ${tense("have come", "came")} together${except}`, `${accounts(moved)} moved`,
+  ]);
+}
+
 function resultCaption({ picture, run, batches, drained = [], since, change: clusterChange }, tense) {
   const { moved, total } = run.progress;
   if (run.status === "refused") return refusalCaption(run);
@@ -189,8 +197,7 @@ function resultCaption({ picture, run, batches, drained = [], since, change: clu
   if (run.purpose === "drain") return `Cluster ${run.cluster} ${drained.includes(run.cluster) && !since ? "is drained" : `handed over ${accounts(moved)}`}${change}`;
   if (isSteered(run)) return `${accounts(moved)} moved to cluster ${run.cluster}${change}${run.purpose === "move" && !since ? ` Automatic mode may move ${moved === 1 ? "it" : "them"} again.` : ""}`;
   if (isForBalance(run)) return `${accounts(moved)} moved to even out the load${change}`;
-  const outcomes = [tense("Each group now lives in one cluster", "Each group got one cluster"), tense("The groups have come together", "The groups came together"), `${accounts(moved)} moved`];
-  return byWholeness(picture, ownersAfter(picture, flippedBy(batches)), outcomes) + change;
+  return groupsOutcome(picture, ownersAfter(picture, flippedBy(batches)), moved, tense) + change;
 }
 
 /** The real times (µs) of the first and the last batch, and how long they take to play again. */
@@ -248,6 +255,11 @@ function planFacts({ predicted: { unseen_pct: unseen, paid_after: paidAfter } })
   return paidAfter ? `the moves pay off after ${count(paidAfter)} transfers` : "";
 }
 
+/** If every net reaches outside its group, as with a fee, this bound says nothing. */
+function groupsFacts({ inside_pct: inside, cross_shard_pct: share }) {
+  return inside > 0 && 100 - inside < share ? `if no group is split, at most ${percent(100 - inside)} would cross` : "";
+}
+
 /** The small print beside the phases. */
 export function factsOf(content, state, moved) {
   const { picture, run, now } = content;
@@ -255,7 +267,7 @@ export function factsOf(content, state, moved) {
     traffic: () => (run?.observing
       ? `${count(run.observing.transactions)} of about ${count(run.observing.needed)} transfers seen`
       : !run && now && presentFacts(content)),
-    groups: () => (run?.step === "searching" ? "searching for a plan…" : picture.group_count > 0 && picture.inside_pct !== null && `if no group is split, at most ${percent(100 - picture.inside_pct)} would cross`),
+    groups: () => (run?.step === "searching" ? "searching for a plan…" : groupsFacts(picture)),
     divide: () => frameFacts(picture.division),
     plan: () => planFacts({ ...run, predicted: run.predicted ?? {} }),
     move: () => `${count(moved)} of ${count(run.progress.total)} moved`,

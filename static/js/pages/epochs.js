@@ -43,6 +43,7 @@ class EpochsMap {
     this.curve = find(".epochs-curve", root);
     this.view = new MapView(find(".epochs-map", root), {
       partners: (account) => read(`${this.path}accounts/${account}/?epoch=${this.beat.epoch}`),
+      period: "up to this epoch",
       onChoice: (account) => writeToUrl({ account }),
     });
     this.player = new BeatPlayer(root, (beat, isNext) => this.#draw(beat, isNext));

@@ -66,7 +66,8 @@ export class LiveMap extends EventTarget {
     this.clusterControls = new ClusterControls();
     this.map = new BankMap(this.root, {
       nameOf: (cluster) => this.clusterControls.nameOf(cluster),
-      partners: (account) => read(`map/accounts/${account}/?limit=${PARTNERS_MAX}`),
+      partners: (account) =>
+        read(`map/accounts/${account}/?limit=${PARTNERS_MAX}${this.key && `&redistribution=${this.key}`}`),
       links: (account) => this.#linksOf(account),
       onChoice: (account) => writeToUrl({ account }),
     });

@@ -6,6 +6,13 @@ import { chipOf } from "../map/card.js";
 import { netsIn } from "../map/nets.js";
 import { placeAt } from "./steering.js";
 
+function titleOf({ cut_nets: nets, targets, per_dot: perDot }) {
+  const cut = targets ? "that the plan leaves cut" : "that are cut";
+  const among = perDot > 1 ? ", among the accounts that have a dot" : "";
+  const areTied = nets.length > 1 && nets[0].transactions === nets.at(-1).transactions;
+  return areTied ? `Nets ${cut}${among}. None is heavier than these.` : `The heaviest nets ${cut}${among}`;
+}
+
 export class MapFinder {
   /** @param {import("../map/card.js").AccountCard} card */
   constructor(card) {
@@ -31,8 +38,7 @@ export class MapFinder {
     // The list would cover a part of the card.
     card.choose(0);
     const { picture, owners } = card.picture.scene;
-    const title = picture.targets ? "The heaviest nets that the plan leaves cut" : "The heaviest nets that are cut";
-    text(find("h2", menu), title);
+    text(find("h2", menu), titleOf(picture));
     const buttons = netsIn(picture, picture.cut_nets).map((net) => {
       const chips = net.ends.map((dot) => chipOf(picture.dots[dot], (picture.targets ?? owners)[dot]));
       const button = make("button", { type: "button", class: "button", "data-net": "" }, ...chips);
