@@ -1,4 +1,4 @@
-"""Everything that relies on the internals of Django, Django REST framework or Twisted.
+"""Everything that relies on the internals of Django or Twisted.
 
 None of it has a public equivalent. ``pyproject.toml`` bounds the versions of these libraries, and
 ``tests/site/test_internals.py`` fails when one of them changes the code on which this module relies.
@@ -130,14 +130,6 @@ def skip_csrf_check(request: HttpRequest) -> None:
 def skip_error_log(response: HttpResponse) -> None:
     """Keep Django from logging this 5xx response as an error of the site."""
     response._has_been_logged = True
-
-
-def django_request(request: Any) -> HttpRequest:
-    """The Django request inside a DRF request.
-
-    Reading ``user`` from the DRF request instead would run the authentication again.
-    """
-    return request._request
 
 
 def write_now(transport: Any, data: bytes) -> None:

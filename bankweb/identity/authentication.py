@@ -1,25 +1,13 @@
-"""Connects the site's authentication (:mod:`bankweb.identity.gate`) to DRF and the OpenAPI document."""
+"""Describes the site's authentication (:mod:`bankweb.identity.gate`) in the OpenAPI document."""
 
 from typing import Any
 
 from drf_spectacular.extensions import OpenApiAuthenticationExtension
 from rest_framework.authentication import BaseAuthentication
-from rest_framework.request import Request
-
-from bankweb.internals import django_request
 
 
 class BankAuthentication(BaseAuthentication):
-    """Gives DRF the user that the site's ``Gate`` middleware has already authenticated."""
-
-    def authenticate(self, request: Request) -> tuple[Any, None] | None:
-        user = getattr(django_request(request), "user", None)
-        # The middleware sets ``actor`` to the user's name, or to "" for an anonymous request.
-        is_authenticated = bool(getattr(django_request(request), "actor", ""))
-        return (user, None) if is_authenticated else None
-
-    def authenticate_header(self, request: Request) -> str:
-        return "Token"
+    """Stands for the ``Gate`` middleware, which has authenticated a request before its view runs."""
 
 
 class BankAuthenticationScheme(OpenApiAuthenticationExtension):

@@ -9,12 +9,9 @@ import msgspec
 from django.conf import settings
 from django.core.exceptions import RequestDataTooBig
 from django.http import HttpRequest, UnreadablePostError
-from rest_framework.negotiation import BaseContentNegotiation
-from rest_framework.parsers import BaseParser
 
 from bankweb.rest.problems import Problem
 from consensus.files import strict_json
-from consensus.files.strict_json import NESTING_MAX, is_nested_too_deeply
 
 MEDIA_TYPE = "application/json"
 DIGITS_MAX: Final = 400
@@ -65,8 +62,6 @@ def body_file(request: HttpRequest) -> IO[bytes]:
 
 def decode(data: bytes) -> Any:
     """Decode strict JSON: no NaN, no lone surrogates, no repeated key, nothing after the value."""
-    if is_nested_too_deeply(data):
-        raise Problem("malformed", f"the body is nested too deeply; the limit is {NESTING_MAX} levels")
     try:
         return strict_json.decode(data)
     except msgspec.ValidationError:
@@ -86,22 +81,3 @@ def _parse_integer(digits: str) -> float:
 
 def _refuse_constant(constant: str) -> None:
     raise Problem("malformed", f"the body is not JSON: {constant}")
-
-
-class StrictJsonParser(BaseParser):
-    """The parser that DRF and its OpenAPI generator use. Views call :func:`read_json` instead."""
-
-    media_type = MEDIA_TYPE
-
-    def parse(self, stream: Any, media_type: str | None = None, parser_context: Any = None) -> Any:
-        return decode(stream.read(settings.BODY_BYTES_MAX + 1))
-
-
-class JsonOnly(BaseContentNegotiation):
-    """Responses are always JSON, regardless of the request's ``Accept`` header."""
-
-    def select_parser(self, request: Any, parsers: Any) -> Any:
-        return parsers[0]
-
-    def select_renderer(self, request: Any, renderers: Any, format_suffix: Any = None) -> Any:
-        return renderers[0], renderers[0].media_type

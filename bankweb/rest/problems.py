@@ -14,7 +14,6 @@ from django.db import Error as DatabaseError
 from django.http import Http404, HttpRequest, HttpResponse
 from django.urls import reverse
 from msgspec import UNSET, Meta, UnsetType
-from rest_framework import exceptions
 
 from bankweb.database_errors import describe_database_error
 from bankweb.internals import skip_error_log
@@ -212,17 +211,11 @@ def from_exception(error: Exception) -> Problem:
     match error:
         case Problem():
             return error
-        case exceptions.MethodNotAllowed():
-            return Problem("method_not_allowed", str(error.detail))
-        case exceptions.NotAuthenticated() | exceptions.AuthenticationFailed():
-            return Problem("unauthenticated", str(error.detail), headers={"WWW-Authenticate": "Token"})
-        case exceptions.PermissionDenied() | PermissionDenied():
+        case PermissionDenied():
             return Problem("forbidden", str(error) or "this user may not do that")
-        case exceptions.NotFound() | Http404():
+        case Http404():
             return Problem("not_found", "there is nothing at this address")
-        case exceptions.UnsupportedMediaType():
-            return Problem("unsupported_media_type", "send the body as application/json")
-        case SuspiciousOperation() | BadRequest() | exceptions.ParseError():
+        case SuspiciousOperation() | BadRequest():
             return Problem("bad_request", str(error)[:_EXCEPTION_TEXT_MAX] or "the request is not acceptable")
         case StoreOverloadedError():
             return Problem("overloaded", str(error))
@@ -235,8 +228,3 @@ def from_exception(error: Exception) -> Problem:
             )
     _log.error("unforeseen error in a REST view", exc_info=error)
     return Problem("internal", "the site's log has the reason; whether it was done is unknown")
-
-
-def handle(error: Exception, context: dict[str, Any]) -> HttpResponse:
-    """DRF's ``EXCEPTION_HANDLER``, for views that are not :class:`bankweb.rest.views.BankView`."""
-    return to_response(from_exception(error))

@@ -246,15 +246,13 @@ FILE_UPLOAD_MAX_MEMORY_SIZE = BODY_BYTES_MAX
 
 # --- REST ----------------------------------------------------------------------------------------
 
+# These only shape the OpenAPI document. Requests pass through bankweb.rest.views instead.
 REST_FRAMEWORK = {
     "DEFAULT_AUTHENTICATION_CLASSES": ["bankweb.identity.authentication.BankAuthentication"],
     "DEFAULT_PERMISSION_CLASSES": ["rest_framework.permissions.IsAuthenticated"],
-    "DEFAULT_PARSER_CLASSES": ["bankweb.rest.parsers.StrictJsonParser"],
+    "DEFAULT_PARSER_CLASSES": ["rest_framework.parsers.JSONParser"],
     "DEFAULT_RENDERER_CLASSES": ["rest_framework.renderers.JSONRenderer"],
-    "DEFAULT_CONTENT_NEGOTIATION_CLASS": "bankweb.rest.parsers.JsonOnly",
     "DEFAULT_SCHEMA_CLASS": "bankweb.rest.schema.BankSchema",
-    "EXCEPTION_HANDLER": "bankweb.rest.problems.handle",
-    "DEFAULT_METADATA_CLASS": None,
     "URL_FORMAT_OVERRIDE": None,
 }
 
@@ -267,10 +265,7 @@ SPECTACULAR_SETTINGS = {
     ),
     "VERSION": "1",
     "SERVERS": [{"url": BANK_PREFIX}] if BANK_PREFIX else [],
-    "SERVE_INCLUDE_SCHEMA": False,
     "POSTPROCESSING_HOOKS": ["bankweb.ledger.schemas.finish"],
-    "SERVE_PERMISSIONS": ["rest_framework.permissions.IsAuthenticated"],
-    "SERVE_AUTHENTICATION": None,
     "TAGS": [
         {"name": name, "description": description, "x-chapter": chapter}
         for chapter, subjects in {

@@ -20,7 +20,6 @@ REVIEWED = {
     "django django/middleware/csrf.py CsrfViewMiddleware.process_view": "105c7f59f625",
     "django django/urls/base.py reverse": "e83750a3b0d3",
     "django django/utils/log.py log_response": "56310330211c",
-    "djangorestframework rest_framework/request.py Request.__init__": "3a96f1e75386",
     "twisted twisted/internet/abstract.py FileDescriptor.write": "bbc63e0f4a92",
     "twisted twisted/web/http.py HTTPChannel.allContentReceived": "55dcafce9096",
     "twisted twisted/web/http.py HTTPChannel.lineReceived": "f37567a12d7b",
