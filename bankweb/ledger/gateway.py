@@ -10,6 +10,7 @@ import datetime
 import logging
 from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import cache, partial
+from itertools import batched
 from typing import Any, Final
 
 import msgspec
@@ -124,7 +125,9 @@ class Gateway:
 
         That module reloads the list of clusters only once for each such pair.
         """
-        self._batch_slots = asyncio.Semaphore(BATCH_OUTSTANDING_MAX)
+        self._outstanding_items = 0
+        self._item_answered = asyncio.Event()
+        self._turn_of_batches = asyncio.Lock()
         self._large_batches = asyncio.Semaphore(LARGE_BATCHES_MAX)
 
     async def client(self) -> BankClient:
@@ -237,36 +240,38 @@ class Gateway:
         """
         client = await self.client()
         results: dict[int, TxResult] = {}
-        pending_count, began_in = len(batch), client.incarnation
-        all_answered = asyncio.Event()
+        began_in, all_answered = client.incarnation, asyncio.Event()
 
         def on_result(index: int, result: TxResult) -> None:
-            nonlocal pending_count
             results[index] = result
-            self._batch_slots.release()
-            pending_count -= 1
-            if not pending_count:
+            self._outstanding_items -= 1
+            self._item_answered.set()
+            if len(results) == len(batch):
                 all_answered.set()
 
+        def submit(index: int) -> None:
+            (legs, conditions), tx_id = batch[index], tx_ids[index] if tx_ids else None
+            self._outstanding_items += 1
+            try:
+                if began_in and client.incarnation != began_in:  # a batch is stored under one incarnation
+                    raise ClientError("the bank was reset or restored")
+                client.submit_nowait(legs, partial(on_result, index), conditions, tx_id=tx_id)
+            except ClientError as error:
+                reason = "overloaded" if isinstance(error, ClientSaturatedError) else "unavailable"
+                clusters = client.clusters_of(legs)
+                on_result(index, TxResult(tx_id or _NO_ID, REFUSED, reason, clusters, legs, None, 0, 0.0))
+
         async with self._large_batches if len(batch) > SMALL_BATCH else contextlib.nullcontext():
-            for index, (legs, conditions) in enumerate(batch):
-                await self._batch_slots.acquire()
-                tx_id = tx_ids[index] if tx_ids else None
-                try:
-                    if began_in and client.incarnation != began_in:  # a batch is stored under one incarnation
-                        raise ClientError("the bank was reset or restored")
-                    client.submit_nowait(legs, partial(on_result, index), conditions, tx_id=tx_id)
-                except ClientError as error:
-                    reason = "overloaded" if isinstance(error, ClientSaturatedError) else "unavailable"
-                    clusters = client.clusters_of(legs)
-                    refusal = TxResult(
-                        tx_id or _NO_ID, REFUSED, reason, clusters, legs, stored=None, epoch=0, latency_ms=0.0
-                    )
-                    on_result(index, refusal)
-                if index % YIELD_EVERY == YIELD_EVERY - 1:
-                    await asyncio.sleep(0)
-        if pending_count:
-            await all_answered.wait()
+            # Batches that took turns item by item would send a message for each item.
+            for piece in batched(range(len(batch)), min(YIELD_EVERY, BATCH_OUTSTANDING_MAX), strict=False):
+                async with self._turn_of_batches:
+                    while self._outstanding_items + len(piece) > BATCH_OUTSTANDING_MAX:
+                        self._item_answered.clear()
+                        await self._item_answered.wait()
+                    for index in piece:
+                        submit(index)
+                await asyncio.sleep(0)
+        await all_answered.wait()
         return [results[index] for index in range(len(batch))]
 
     async def resolve(

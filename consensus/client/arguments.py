@@ -52,7 +52,7 @@ def _is_time(value: object) -> bool:
 
 def check_integer(value: object, name: str) -> int:
     """Return ``value`` as an ``int``, or raise ValueError unless it is an integer within ±2**62."""
-    number = plain(value)
+    number = value if type(value) is int else plain(value)
     if type(number) is not int:
         raise ValueError(f"{name}: must be an integer, not {value!r:.40}")
     if not -INT_MAX <= number <= INT_MAX:
