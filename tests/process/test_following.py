@@ -1,18 +1,24 @@
 """A worker follows all payments over REST, on a real bank."""
 
+import copy
 import os
 import signal
+import subprocess
+import sys
 import threading
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 
+import psutil
 import pytest
 
 from consensus.client import connect
 from consensus.client.rest import NoResponseError
+from consensus.supervisor import ports
 from tests.process.growing import wait_until_ready
-from tests.process.served import runbank, until
+from tests.process.served import ROOT, runbank, until
 from tests.process.test_growth import errors_of_site
 from tests.process.test_resizing import kill_leader, wait_until_gone
 from tests.process.test_steering import command, persistently
@@ -98,9 +104,26 @@ def test_a_waiting_worker_gets_the_payments_of_every_door(tmp_path):
     assert errors_of_site(data) == []
 
 
+@contextmanager
+def other_site(data, folder):
+    """A site with a database of its own, which no node reports to."""
+    [port] = ports.free_ports(1)
+    options = ["--topology", data / "nodes.yaml", "--data-dir", folder, "--port", str(port)]
+    secrets = {
+        f"PAXOS_BANK_{name.upper()}": (data / name).read_text().strip() for name in ("secret", "token")
+    }
+    with subprocess.Popen(
+        [sys.executable, "manage.py", "site", *options], cwd=ROOT, env=os.environ | secrets
+    ) as site:
+        try:
+            yield f"http://127.0.0.1:{port}"
+        finally:
+            site.terminate()
+
+
 @pytest.mark.long
 @pytest.mark.timeout(600)
-def test_the_books_equal_the_statements_after_kills_a_retirement_and_a_restore(tmp_path):
+def test_the_books_equal_the_statements_whatever_happens_to_the_bank(tmp_path):
     data, stop = tmp_path / "bank", threading.Event()
     with runbank(data, "--clusters", "2", *OPTIONS) as bank, ThreadPoolExecutor(1) as thread:
         wait_until_ready(bank, 2)
@@ -115,6 +138,9 @@ def test_the_books_equal_the_statements_after_kills_a_retirement_and_a_restore(t
             with connect(data) as client:
                 client.transfer_many(senders, [1 + (each + 6) % ACCOUNTS for each in senders], [1] * count)
 
+        def catch_up(count):
+            until(lambda: len(worker.positions) == count or working.done(), "the worker has caught up")
+
         working = thread.submit(work)
         try:
             pay()
@@ -122,14 +148,29 @@ def test_the_books_equal_the_statements_after_kills_a_retirement_and_a_restore(t
             pay()
             os.kill(bank.site_pid(), signal.SIGKILL)
             pay()
+            wait_until_ready(bank, 2)
+            command("bankshell", "--site", bank.url, lines="move 1 2\nmove 30 1\n")
+            assert [bank.rest("GET", f"accounts/{each}/")[1]["cluster"] for each in (1, 30)] == [2, 1]
             command("backup", tmp_path / "backup.zip", "--bank", data)
-            pay()
-            until(lambda: len(worker.positions) == 4_000 or working.done(), "the worker has caught up")
+            catch_up(3_000)
+            with other_site(data, tmp_path / "other") as base:
+                worker.bank = copy.copy(bank)
+                worker.bank.base = base
+                pay()
+                catch_up(4_000)
+                worker.bank = bank
             command("restore", tmp_path / "backup.zip", "--bank", data)
             pay()
             command("retire", 2, "--into", 1, "--bank", data)
             wait_until_gone(data, 2)
+            catch_up(5_000)
+            site = psutil.Process(bank.site_pid())
+            bytes_before = bytes_most = site.memory_info().rss
             pay(100_000)
+            while len(worker.positions) < 105_000 and not working.done():
+                bytes_most = max(bytes_most, site.memory_info().rss)
+                time.sleep(0.05)
+            assert bytes_most - bytes_before < 30 << 20
         finally:
             stop.set()
             working.result()
