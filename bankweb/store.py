@@ -3,19 +3,23 @@
 A commit that syncs to disk takes as long for one row as for a thousand. So the writer thread commits in
 groups: all writes that were queued during one commit go into the next transaction. Callers continue after the
 commit, when their data is on disk.
+
+What runs for every payment is plain SQL (:func:`execute`), since the ORM would take longer than the query.
 """
 
 import asyncio
+import datetime
 import logging
 import os
 import sqlite3
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from functools import cache
+from functools import cache, cached_property
+from itertools import batched, chain
 from typing import Any, Final
 
-from django.db import Error, InterfaceError, OperationalError, connection, connections, transaction
+from django.db import Error, InterfaceError, OperationalError, connections, transaction
 from django.db.models import QuerySet
 
 from bankweb import wal
@@ -32,6 +36,7 @@ It runs inside a transaction. If that transaction is rolled back, it may be call
 QUEUE_MAX: Final = 20_000
 """The maximum number of waiting writes. Further writes fail with :class:`StoreOverloadedError`."""
 GROUP_MAX: Final = 2_000
+ROWS_PER_STATEMENT: Final = 100
 LOCK: Final = int.from_bytes(b"writer")
 _TAKE_TURN: Final = (
     f"SELECT set_config('idle_in_transaction_session_timeout', '10s', true), pg_advisory_xact_lock({LOCK})"
@@ -40,8 +45,22 @@ _TAKE_TURN: Final = (
 
 Groups lock their rows in any order, and would deadlock. The server ends the turn of a site that has frozen.
 """
-_thread_state = threading.local()
-"""Per-thread data. ``file_id`` is the device and inode of the SQLite file that the thread has opened."""
+
+
+class _ThreadState(threading.local):
+    """A thread's connection and cursor. Asking Django for them takes longer than a small query."""
+
+    cursor: Any = None
+    cursor_of: Any = None
+    file_id: tuple[int, int] | None = None
+    """The device and inode of the SQLite file that the thread has opened."""
+
+    @cached_property
+    def database(self) -> Any:
+        return connections["default"]
+
+
+_own: Final = _ThreadState()
 
 
 class StoreError(Exception):
@@ -126,7 +145,7 @@ class Writer:
         self._thread.join(timeout=10)
 
     def _run(self) -> None:
-        checkpoints, database = wal.Checkpoints(), connections["default"]
+        checkpoints = wal.Checkpoints()
         while True:
             with self._queue_changed:
                 self._queue_changed.wait_for(lambda: self._is_due or self._closed, wal.PAUSE_MAX_S)
@@ -136,15 +155,15 @@ class Writer:
                     break
             if group:
                 self._commit(group)
-            _checkpoint(checkpoints, database)
-        connection.close()
+            _checkpoint(checkpoints, _own.database)
+        _close_connection()
 
     def _commit(self, group: list[_Write]) -> None:
         try:
             reconnect_if_stale()
             results = _apply(group)
         except Exception as error:
-            connection.close_if_unusable_or_obsolete()
+            _own.database.close_if_unusable_or_obsolete()
             if len(group) > 1 and not isinstance(error, OperationalError | InterfaceError):
                 # One bad item must not make the others fail, so retry each write in a separate transaction.
                 for write in group:
@@ -165,7 +184,7 @@ class Writer:
 
 
 def _checkpoint(checkpoints: wal.Checkpoints, database: Any) -> None:
-    if database.vendor == "sqlite" and database.connection is not None and not database.is_in_memory_db():
+    if database.vendor == "sqlite" and database.connection is not None:
         try:
             checkpoints.make_if_due(database.connection, database.settings_dict["NAME"])
         except sqlite3.Error as error:  # the data stay in the WAL
@@ -181,12 +200,10 @@ def reconnect_if_stale() -> None:
         OperationalError: the file is missing. This function does not create a new file, which would have no
             tables. The site creates one when it next starts.
     """
-    database: Any = connections["default"]  # the proxy ``connection`` would look it up for each attribute
+    database = _own.database
     if database.vendor != "sqlite":
         # Django makes this call between requests. After it, the next query checks the connection first.
         database.close_if_unusable_or_obsolete()
-        return
-    if database.is_in_memory_db():
         return
     try:
         stat = os.stat(database.settings_dict["NAME"])
@@ -200,10 +217,9 @@ def reconnect_if_stale() -> None:
         cause.sqlite_errorname = "SQLITE_CANTOPEN"
         raise OperationalError("the database's file cannot be reached") from cause
     file_id = (stat.st_dev, stat.st_ino)
-    opened_file_id = getattr(_thread_state, "file_id", file_id)
-    if database.connection is not None and opened_file_id != file_id:
+    if _own.file_id not in (None, file_id):
         database.close()
-    _thread_state.file_id = file_id
+    _own.file_id = file_id
 
 
 def _to_store_error(error: Exception) -> StoreError:
@@ -222,9 +238,8 @@ def _apply(group: list[_Write]) -> list[Any]:
         indexes_by_handler.setdefault(write.handler, []).append(index)
     results: list[Any] = [None] * len(group)
     with transaction.atomic():
-        if connection.vendor == "postgresql":
-            with connection.cursor() as cursor:
-                cursor.execute(_TAKE_TURN)
+        if _own.database.vendor == "postgresql":
+            execute(_TAKE_TURN)
         for handler, indexes in indexes_by_handler.items():
             handler_results = handler([group[index].item for index in indexes])
             assert len(handler_results) == len(indexes), (
@@ -272,8 +287,35 @@ def _run_query[Result](query: Callable[..., Result], *args: Any) -> Result:
         reconnect_if_stale()
         return query(*args)
     except Error:
-        connection.close_if_unusable_or_obsolete()
+        _own.database.close_if_unusable_or_obsolete()
         raise
+
+
+def execute(sql: str, parameters: Sequence[object] = ()) -> list[Any]:
+    """Run one statement on this thread's connection, and return its rows, if it has any."""
+    database = _own.database
+    database.close_if_health_check_failed()
+    if database.connection is None or database.connection is not _own.cursor_of:
+        _own.cursor = database.cursor()
+        _own.cursor_of = database.connection
+    _own.cursor.execute(sql, parameters)
+    return _own.cursor.fetchall() if _own.cursor.description else []
+
+
+def execute_for(sql: str, rows: Iterable[Sequence[object]]) -> list[Any]:
+    """Like :func:`execute`, with ``rows`` in place of the ``{}`` in ``sql``: ``(1, 2), (3, 4), …``.
+
+    ``executemany`` would give up the GIL for each row, and then wait for the busy event loop to return it.
+    """
+    found = []
+    for some in batched(rows, ROWS_PER_STATEMENT, strict=False):
+        row = f"({', '.join(['%s'] * len(some[0]))})"
+        found += execute(sql.format(", ".join([row] * len(some))), [*chain.from_iterable(some)])
+    return found
+
+
+def sql_time(moment: datetime.datetime) -> object:
+    return _own.database.ops.adapt_datetimefield_value(moment)
 
 
 def keep_newest(rows: QuerySet[Any], count: int) -> None:
@@ -284,7 +326,7 @@ def keep_newest(rows: QuerySet[Any], count: int) -> None:
 
 
 def _close_connection() -> None:
-    connection.close()
+    _own.database.close()
 
 
 def close() -> None:

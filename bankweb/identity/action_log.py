@@ -124,8 +124,7 @@ def _write_results(rows: list[Action]) -> list[None]:
 
 
 def _insert_rows(rows: list[Action]) -> list[None]:
-    Action.objects.bulk_create(rows)
-    last_id = Action.objects.order_by("-id").values_list("id", flat=True).first() or 0
+    last_id = Action.objects.bulk_create(rows)[-1].pk
     # Delete old entries each time the ids pass a multiple of _PRUNE_EVERY_ROWS.
     if last_id // _PRUNE_EVERY_ROWS != (last_id - len(rows)) // _PRUNE_EVERY_ROWS:
         keep_newest(Action.objects.filter(_ROUTINE), settings.AUDIT_ROWS_MAX)

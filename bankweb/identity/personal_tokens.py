@@ -9,7 +9,7 @@ import datetime
 from typing import Any, Final
 
 from django.contrib.auth.models import User
-from django.db import DEFAULT_DB_ALIAS, connection
+from django.db import DEFAULT_DB_ALIAS
 from django.utils import timezone
 from knox.crypto import hash_token
 
@@ -22,8 +22,6 @@ from bankweb.tasks import start
 DAYS_MAX: Final = 365
 TOKENS_MAX: Final = 50
 _USER_FIELDS: Final = ("id", "is_superuser", "username", "is_staff", "is_active")  # in the model's order
-
-# Raw SQL: this runs for every request with a token, and the ORM would take longer than the request itself.
 _HOLDER: Final = f"""
     SELECT auth_group.name, {", ".join(f"auth_user.{name}" for name in _USER_FIELDS)}
     FROM identity_personaltoken
@@ -55,9 +53,7 @@ async def _look_up(token: str) -> Person | None:
 
 def holder_of_digest(digest: str) -> Person | None:
     """Like :func:`holder_of`, but takes the token's digest (:func:`digest_of`). It reads the database."""
-    with connection.cursor() as cursor:
-        cursor.execute(_HOLDER, (digest, connection.ops.adapt_datetimefield_value(timezone.now())))
-        rows = cursor.fetchall()  # the user, once for each of their groups
+    rows = store.execute(_HOLDER, (digest, store.sql_time(timezone.now())))  # one for each group
     if not rows:
         return None
     user = User.from_db(DEFAULT_DB_ALIAS, _USER_FIELDS, rows[0][1:])

@@ -7,7 +7,6 @@ from pathlib import Path
 
 from django.conf import settings
 from django.db import Error as DatabaseError
-from django.db import connection
 from django.http import HttpRequest, HttpResponse
 from drf_spectacular.types import OpenApiTypes
 from prometheus_client import CollectorRegistry, generate_latest
@@ -100,8 +99,7 @@ class Ready(BankView):
 
 
 def _ping() -> None:
-    with connection.cursor() as cursor:
-        cursor.execute("SELECT 1")
+    store.execute("SELECT 1")
 
 
 class Metrics(BankView):

@@ -20,8 +20,9 @@ DATABASES = {
             # synchronous=FULL, because a request's Idempotency-Key must be on disk before the site
             # submits the request's transactions to the bank.
             # Automatic checkpoints can damage the file; bankweb.wal makes safe ones.
+            # Without temp_store, a statement that writes many rows would create a file for its journal.
             "init_command": "PRAGMA journal_mode=WAL; PRAGMA synchronous=FULL; PRAGMA fullfsync=ON; "
-            "PRAGMA cache_size=-4000; PRAGMA wal_autocheckpoint=0",
+            "PRAGMA cache_size=-4000; PRAGMA wal_autocheckpoint=0; PRAGMA temp_store=MEMORY",
         },
         "TEST": {"NAME": BANK_DATA / "test.sqlite3"},
     }

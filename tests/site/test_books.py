@@ -4,6 +4,7 @@ import datetime
 import itertools
 import shutil
 from pathlib import Path
+from unittest.mock import AsyncMock
 from urllib.parse import urlencode
 from zipfile import ZipFile
 
@@ -305,9 +306,10 @@ async def test_a_key_that_the_new_site_has_refused_gives_way(site, bank, backup)
 
 @pytest.mark.parametrize("has_paid_a_row", [False, True])
 async def test_a_bulk_request_that_began_before_the_loss_was_noticed_does_not_pay_again(
-    site, bank, backup, has_paid_a_row
+    site, bank, backup, has_paid_a_row, monkeypatch
 ):
     """Account 9 is in the cluster that knows of the loss, and is silent at first."""
+    monkeypatch.setattr("bankweb.ledger.paying.lost_keys.hindrance", AsyncMock(return_value=None))
 
     async def send(*verdicts):
         bank.verdicts = list(verdicts)

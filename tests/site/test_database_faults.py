@@ -15,7 +15,7 @@ KEY_HEADER = {"Idempotency-Key": "k"}
 
 async def test_uses_are_recorded_by_name_and_in_order(site: Site, database: DatabaseFaults) -> None:
     response = await site.post(URL, TRANSFER, headers=KEY_HEADER)
-    assert database.uses == ["write claim", "write store_transactions"]
+    assert database.uses == ["write claim_all", "write store_transactions"]
     await site.get(f"{URL}{response.json['id']}/")
     assert database.uses[2:] == ["read find"]
 

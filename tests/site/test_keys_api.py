@@ -65,7 +65,7 @@ async def test_new_key_is_refused_while_no_session_can_be_opened(
     await site.post(url, body, headers={"Idempotency-Key": "before"})
     bank.closed = {1}  # the site cannot open its session in cluster 1
     refusal = await site.post(url, body, headers={"Idempotency-Key": "k1"})
-    assert refusal.status == 503 and "nothing was done" in refusal.json["detail"]
+    assert refusal.status == 503 and "nothing was sent" in refusal.json["detail"]
     assert refusal.json["reason"] == "unavailable", "without a reason, a client cannot report a refusal"
     assert (await site.post(url, body, headers={"Idempotency-Key": "before"})).status == 200
     assert len(bank.submitted) == 1 and not bank.reserved

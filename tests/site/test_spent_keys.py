@@ -2,6 +2,7 @@
 
 import datetime
 from types import SimpleNamespace
+from unittest.mock import patch
 
 import pytest
 from channels.testing import HttpCommunicator
@@ -52,7 +53,8 @@ async def let_days_pass(site):
 async def other_traffic(site):
     """Which deletes what has expired."""
     headers = {"Idempotency-Key": str(timezone.now())}
-    await site.post(f"{URL}batch/", [{"sender": 8, "receiver": 9, "amount": 1}])
+    with patch("bankweb.ledger.storage.pruning.PRUNE_EVERY", 1):
+        await site.post(f"{URL}batch/", [{"sender": 8, "receiver": 9, "amount": 1}])
     await site.post(f"{URL}bulk/", {"senders": [8], "receivers": [9], "amounts": [1]}, headers=headers)
 
 
@@ -91,7 +93,7 @@ async def test_only_the_newest_hashes_are_kept(site, settings):
     for key in "abc":
         await pay(site, "", key, amount=1)
         await Claim.objects.aupdate(created=timezone.now() - datetime.timedelta(days=3))
-        await site.post(f"{URL}batch/", [transfer(1)])
+        await other_traffic(site)
     assert [(await pay(site, "", key, amount=1)).status for key in "abc"] == [200, 409, 409]
 
 

@@ -22,7 +22,6 @@ from typing import Any, Final, NamedTuple
 import msgspec
 from django.conf import settings
 from django.db import Error as DatabaseError
-from django.db import connection
 from django.db.models import F, Q, QuerySet, Value
 from django.db.models.functions import Concat
 from django.utils.timezone import now
@@ -675,8 +674,7 @@ def _update_own(
             BulkPart.objects.bulk_create(parts, ignore_conflicts=True)  # a flight can be in several saves
             ids = [parse_tx_id(part.tx) for part in parts]
             numbers = stored_sessions.highest((tx.session.hex(), tx.number) for tx in ids)
-            with connection.cursor() as cursor:
-                stored_sessions.advance_with(cursor, numbers, lost_keys.watch().confirmed)
+            stored_sessions.advance(numbers, lost_keys.watch().confirmed)
     return counts
 
 

@@ -9,13 +9,12 @@ import heapq
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from django.db import connection
-
 from bankweb.ledger.models import Kept, KeptLeg
 from bankweb.ledger.storage.records import Record, record_from_row
 from bankweb.ledger.storage.unstored import unstored
 from bankweb.ledger.undone import is_other_bank
 from bankweb.rest.fields import INT64_MAX
+from bankweb.store import execute
 from consensus.client.results import COMMITTED
 from consensus.protocol.types import AccountId
 
@@ -104,9 +103,8 @@ def stored_entries(
         if is_present and not below.is_present_bank:
             continue
         _, place, pk = below if is_present == below.is_present_bank else TOP
-        with connection.cursor() as cursor:
-            cursor.execute(sql, (account, bank, place, pk, *conditions.values(), count))
-            ranks += (Rank(is_present, bytes(place), pk) for place, pk in cursor.fetchall())
+        found = execute(sql, (account, bank, place, pk, *conditions.values(), count))
+        ranks += (Rank(is_present, bytes(place), pk) for place, pk in found)
     ranks = heapq.nlargest(count, ranks)
     rows = Kept.objects.defer("steps").in_bulk([rank.pk for rank in ranks])
     return [

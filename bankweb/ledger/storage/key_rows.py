@@ -2,28 +2,25 @@
 
 import zlib
 from itertools import compress
-from typing import Any, Final
+from typing import Final
 
 import msgspec
-from django.db import connection
 from django.utils import timezone
 
 from bankweb.ledger.models import Claim
 from bankweb.ledger.storage import references, spent_keys, stored_sessions
 from bankweb.ledger.storage.records import Claiming, StoredClaim, text_of_spans, tx_ids_of
 from bankweb.rest.problems import Problem, invalid
+from bankweb.store import execute_for, sql_time
 
 _VACANT: Final = "[]"
-
-
-# Raw SQL: this runs for every keyed request, and the ORM would take longer than the query itself.
-_INSERT_CLAIM: Final = """
-    INSERT INTO ledger_claim (actor, key, body_hash, tx_ids, created, incarnation, bank)
-    VALUES (%s, %s, %s, %s, %s, %s, %s)
+_INSERT_CLAIMS: Final = """
+    INSERT INTO ledger_claim (actor, key, tx_ids, body_hash, created, incarnation, bank) VALUES {}
     ON CONFLICT (actor, key) DO UPDATE SET
         tx_ids = excluded.tx_ids, created = excluded.created, incarnation = excluded.incarnation,
         bank = excluded.bank
     WHERE ledger_claim.tx_ids = '[]' AND ledger_claim.body_hash = excluded.body_hash
+    RETURNING id, actor, key, tx_ids
 """
 
 
@@ -32,52 +29,36 @@ def claim(attempts: list[Claiming], confirmed: tuple[str, int] | None = None) ->
 
     ``confirmed`` is a transaction id that the database must still have (:mod:`.stored_sessions`).
     """
-    now = timezone.now()
-    created = connection.ops.adapt_datetimefield_value(now)
-    actors, keys = {attempt.actor for attempt in attempts}, {attempt.key for attempt in attempts}
-    # The index begins with the actor. Without that condition, the database would read every key.
-    which = f"actor IN ({', '.join(['%s'] * len(actors))}) AND key IN ({', '.join(['%s'] * len(keys))})"
-    with connection.cursor() as cursor:
-        refusals = _refusals(cursor, attempts)
-        rows = [
-            (*_content(each), created, each.incarnation or None, each.bank)
-            for each, refusal in zip(attempts, refusals, strict=True)
-            if refusal is None
-        ]
-        cursor.executemany(_INSERT_CLAIM, rows)
-        cursor.execute(
-            f"SELECT id, actor, key, body_hash, tx_ids FROM ledger_claim WHERE {which}", [*actors, *keys]
-        )
-        id_by_content = {held[1:]: held[0] for held in cursor.fetchall()}
-        claims: list[StoredClaim | Problem] = []
-        new = []
-        for each, refusal in zip(attempts, refusals, strict=True):
-            content = _content(each)
-            if refusal is not None:
-                claims.append(refusal)
-            elif row_id := id_by_content.get(content):
-                new.append(each)
-                claims.append(
-                    StoredClaim(
-                        row_id, True, *content[:3], each.tx_ids, None, now, each.incarnation, each.bank
-                    )
-                )
-            else:
-                claims.append(_earlier_claim(Claim.objects.get(actor=each.actor, key=each.key)))
-        stored_sessions.advance_with(cursor, _highest_ids(new), confirmed)
-    _insert_references(new)
+    now, refusals = timezone.now(), _refusals(attempts)
+    created = sql_time(now)
+    rows = (
+        (*_identity(each), each.body_hash, created, each.incarnation or None, each.bank)
+        for each, refusal in zip(attempts, refusals, strict=True)
+        if refusal is None
+    )
+    new_ids = {row[1:]: row[0] for row in execute_for(_INSERT_CLAIMS, rows)}
+    claims: list[StoredClaim | Problem] = []
+    new = []
+    for each, refusal in zip(attempts, refusals, strict=True):
+        if row_id := new_ids.get(_identity(each)):
+            new.append(each)
+            request = each.actor, each.key, each.body_hash, each.tx_ids
+            claims.append(StoredClaim(row_id, True, *request, None, now, each.incarnation, each.bank))
+        else:
+            claims.append(refusal or _earlier_claim(Claim.objects.get(actor=each.actor, key=each.key)))
+    announce(new, confirmed)
     return claims
 
 
-def _content(attempt: Claiming) -> tuple[str, str, str, str]:
-    return attempt.actor, attempt.key, attempt.body_hash, text_of_spans(attempt.tx_ids)
+def _identity(attempt: Claiming) -> tuple[str, str, str]:
+    return attempt.actor, attempt.key, text_of_spans(attempt.tx_ids)
 
 
-def _refusals(cursor: Any, attempts: list[Claiming]) -> list[Problem | None]:
+def _refusals(attempts: list[Claiming]) -> list[Problem | None]:
     """For each attempt, the error if its key is spent, for all requests or for this one."""
     keys = [(each.actor, each.key) for each in attempts]
     requests = [spent_keys.of_refusal(each.actor, each.key, each.body_hash) for each in attempts]
-    spent = spent_keys.among_with(cursor, keys + requests)
+    spent = spent_keys.among(keys + requests)
     return [
         spent_keys.problem() if key in spent else _refused_problem() if request in spent else None
         for key, request in zip(keys, requests, strict=True)
@@ -97,21 +78,14 @@ def refuse(requests: list[tuple[str, str, str]]) -> list[bool]:
     return are_refused
 
 
-def _highest_ids(attempts: list[Claiming]) -> stored_sessions.Numbers:
-    return stored_sessions.highest((session, last) for each in attempts for session, _, last in each.tx_ids)
-
-
-def announce(attempts: list[Claiming]) -> list[None]:
-    """Store the references of requests that have no Idempotency-Key, before their transactions are sent."""
-    stored_sessions.advance(_highest_ids(attempts))
-    _insert_references(attempts)
-    return [None] * len(attempts)
-
-
-def _insert_references(attempts: list[Claiming]) -> None:
+def announce(attempts: list[Claiming], confirmed: tuple[str, int] | None = None) -> list[None]:
+    """Store the ids and the references of requests, before their transactions are sent."""
+    last_ids = ((session, last) for each in attempts for session, _, last in each.tx_ids)
+    stored_sessions.advance(stored_sessions.highest(last_ids), confirmed)
     references.insert(
         [(each, attempt.incarnation, attempt.bank) for attempt in attempts for each in attempt.announced]
     )
+    return [None] * len(attempts)
 
 
 def find_claim(actor: str, key: str) -> StoredClaim | None:

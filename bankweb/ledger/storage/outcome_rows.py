@@ -2,17 +2,16 @@
 
 import zlib
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Final
 
 import msgspec
-from django.db import connection
 from django.utils import timezone
 from msgspec.structs import replace
 
-from bankweb.ledger.models import Batch, Claim, Kept, Span
+from bankweb.ledger.models import Batch, Kept
 from bankweb.ledger.storage import references
 from bankweb.ledger.storage.batch_rows import changing_results, complete_items
-from bankweb.ledger.storage.pruning import prune_if_due
+from bankweb.ledger.storage.pruning import ROWS_PER_BATCH, prune_if_due
 from bankweb.ledger.storage.records import (
     REFERENCE_JSON,
     UNKNOWN_OUTCOME_JSON,
@@ -25,66 +24,45 @@ from bankweb.ledger.storage.records import (
     split_batch_results,
     text_of_spans,
 )
-from bankweb.ledger.storage.references import IDS_PER_QUERY_MAX
+from bankweb.store import execute, execute_for, sql_time
 from consensus.client.results import UNKNOWN
 
-# Raw SQL: these statements run for every transaction, and the ORM would take longer than the query itself.
 _INSERT_KEPT: Final = """
-    INSERT INTO ledger_kept (tx, outcome, body, legs, source, actor, created, incarnation, bank, is_keyed)
-    VALUES (%s, %s, %s, %s, %s, %s, %s, %s, %s, %s)
-    ON CONFLICT (tx) DO UPDATE SET outcome = excluded.outcome, body = excluded.body
-    WHERE ledger_kept.outcome = 'unknown'
+    INSERT INTO ledger_kept (tx, outcome, body, legs, source, actor, is_keyed, incarnation, bank, created)
+    VALUES {} ON CONFLICT (tx) DO UPDATE SET outcome = excluded.outcome, body = excluded.body
+    WHERE ledger_kept.outcome = 'unknown' RETURNING tx, id, coalesce(bank, '')
 """
-_HIGHEST_PLACE: Final = (
-    "(SELECT place FROM ledger_keptleg WHERE account = %s AND bank = {} ORDER BY place DESC LIMIT 1)"
-)
-_INSERT_LEG: Final = f"""
-    INSERT INTO ledger_keptleg (account, kept_id, outcome, bank, place)
-    SELECT %s, id, %s, coalesce(bank, ''),
-        coalesce(%s, {_HIGHEST_PLACE.format("kept.bank")}, {_HIGHEST_PLACE.format("''")}, %s)
-    FROM ledger_kept kept WHERE tx = %s
-    ON CONFLICT (kept_id, account) DO UPDATE
-    SET outcome = excluded.outcome, place = coalesce(%s, ledger_keptleg.place)
-    WHERE ledger_keptleg.outcome = 'unknown'
+_INSERT_LEGS: Final = """
+    INSERT INTO ledger_keptleg (account, kept_id, outcome, bank, place) VALUES {}
+    ON CONFLICT (kept_id, account) DO UPDATE SET outcome = excluded.outcome
 """
-_ANSWER_CLAIM: Final = "UPDATE ledger_claim SET answer = %s WHERE id = %s AND tx_ids = %s AND answer IS NULL"
+_HIGHEST_PLACE: Final = """
+    SELECT place FROM ledger_keptleg WHERE account = %s AND bank = %s AND kept_id < %s
+    ORDER BY place DESC LIMIT 1
+"""
+_ANSWER_CLAIMS: Final = """
+    UPDATE ledger_claim SET answer = given.column3 FROM (VALUES {}) given
+    WHERE id = given.column1 AND tx_ids = given.column2 AND answer IS NULL
+"""
+_INSERT_SPANS: Final = 'INSERT INTO ledger_span (batch_id, session, first, last, "offset") VALUES {}'
+_LINK_CLAIM: Final = "UPDATE ledger_claim SET batch_id = %s WHERE id = %s AND tx_ids = %s"
 
 
 def store_transactions(ended: list[Record]) -> list[None]:
     """Store transactions with their answers. A final outcome is never replaced, even by a late write."""
-    now = connection.ops.adapt_datetimefield_value(timezone.now())
-    rows = [
-        (
-            record.tx,
-            record.result.outcome,
-            record.body,
-            encode(record.leg_pairs).decode(),
-            record.source,
-            record.actor,
-            now,
-            record.incarnation or None,
-            record.bank,
-            record.is_keyed,
-        )
-        for record in ended
-    ]
-    leg_rows = [
-        (account, record.result.outcome, place, account, account, b"", record.tx, place)
-        for record in ended
-        for account, place in record.places().items()
-    ]
+    by_tx = {record.tx: record for record in ended}
+    if len(by_tx) < len(ended):  # a statement can change a row only once
+        return [store_transactions([record])[0] for record in ended]
+    now = sql_time(timezone.now())
+    rows = ((*_columns(record), now) for record in ended)
+    _store_legs([(by_tx[tx], row_id, bank) for tx, row_id, bank in execute_for(_INSERT_KEPT, rows)])
     # The row may be another request's by now: its key was vacated, or the database restored from a backup.
-    claim_answers = [
-        (record.body, record.claim.id, text_of_spans(record.claim.tx_ids))
+    answers = (
+        (record.claim.id, text_of_spans(record.claim.tx_ids), record.body)
         for record in ended
         if record.claim and record.is_final
-    ]
-    with connection.cursor() as cursor:
-        cursor.executemany(_INSERT_KEPT, rows)
-        if leg_rows:
-            cursor.executemany(_INSERT_LEG, leg_rows)
-        if claim_answers:
-            cursor.executemany(_ANSWER_CLAIM, claim_answers)
+    )
+    execute_for(_ANSWER_CLAIMS, answers)
     references.conclude(
         [
             (record.result.outcome, record.body, record.incarnation or None, record.bank, record.tx)
@@ -97,23 +75,35 @@ def store_transactions(ended: list[Record]) -> list[None]:
     return [None] * len(ended)
 
 
+def _columns(record: Record) -> tuple[object, ...]:
+    request = encode(record.leg_pairs).decode(), record.source, record.actor, record.is_keyed
+    return record.tx, record.result.outcome, record.body, *request, record.incarnation or None, record.bank
+
+
+def _store_legs(stored: list[tuple[Record, int, str]]) -> None:
+    """Link the accounts to transactions, each of which is given with its row's id and its bank."""
+    legs = [
+        (account, row_id, record.result.outcome, bank, place)
+        for record, row_id, bank in stored
+        for account, place in record.places().items()
+    ]
+    execute_for(f"{_INSERT_LEGS}, place = excluded.place", [leg for leg in legs if leg[-1]])
+    execute_for(_INSERT_LEGS, [_at_highest_place(*leg[:-1]) for leg in legs if not leg[-1]])
+
+
+def _at_highest_place(account: int, row_id: int, outcome: str, bank: str) -> tuple[object, ...]:
+    found = execute(_HIGHEST_PLACE, (account, bank, row_id)) or execute(_HIGHEST_PLACE, (account, "", row_id))
+    return account, row_id, outcome, bank, found[0][0] if found else b""
+
+
 def store_steps(found: list[Steps]) -> list[bool]:
     """Store the trace events of transactions. A result is False if its transaction has no row (yet)."""
-    with connection.cursor() as cursor:
-        return [_update_steps_column(cursor, item) for item in found]
-
-
-def _update_steps_column(cursor: Any, item: Steps) -> bool:
-    # Raw SQL, because this can run 300 times a second and the ORM takes several times as long.
-    cursor.execute("UPDATE ledger_kept SET steps = %s WHERE tx = %s", (item.body, item.tx))
-    return bool(cursor.rowcount)
+    return [bool(Kept.objects.filter(tx=tx).update(steps=body)) for tx, body in found]
 
 
 def store_batches(ended: list[BatchEnded]) -> list[None]:
     """Store the responses to batches. If a batch is already stored, only its unknown outcomes change."""
     for batch in ended:
-        if batch.claim is not None:  # sites that answer the same key take turns
-            Claim.objects.select_for_update().filter(pk=batch.claim.id).values_list("pk").first()
         if batch.singles:
             store_transactions(batch.singles)
         batch_id = _stored_batch_id(batch)
@@ -129,18 +119,13 @@ def store_batches(ended: list[BatchEnded]) -> list[None]:
                 incarnation=batch.incarnation or None,
                 bank=batch.bank,
             ).pk
-            Span.objects.bulk_create(
-                Span(batch_id=batch_id, session=session, first=first, last=last, offset=offset)
-                for session, first, last, offset in batch.spans
-            )
+            execute_for(_INSERT_SPANS, [(batch_id, *span) for span in batch.spans])
             # An item may have been resolved and stored while this write was held up.
             complete_items(final_bodies([item.tx for item in batch.singles if item.is_open]))
         if batch.claim is not None:
-            Claim.objects.filter(pk=batch.claim.id, tx_ids=text_of_spans(batch.claim.tx_ids)).update(
-                batch=batch_id
-            )
+            execute(_LINK_CLAIM, (batch_id, batch.claim.id, text_of_spans(batch.claim.tx_ids)))
         _conclude_references(batch)
-    prune_if_due(0, len(ended))
+    prune_if_due(ROWS_PER_BATCH * len(ended))
     return [None] * len(ended)
 
 
@@ -179,7 +164,8 @@ def _stored_batch_id(batch: BatchEnded) -> int | None:
     if not batch.spans:
         return None
     session, first, _, _ = batch.spans[0]
-    return Span.objects.filter(session=session, first=first).values_list("batch", flat=True).first()
+    found = execute("SELECT batch_id FROM ledger_span WHERE session = %s AND first = %s", (session, first))
+    return found[0][0] if found else None
 
 
 def find(tx: str) -> Kept | None:
@@ -203,11 +189,8 @@ def among(txs: Sequence[str], last_pk: int, outcome: str) -> set[str]:
 
 
 def final_bodies(txs: Sequence[str]) -> dict[str, bytes]:
-    bodies: dict[str, bytes] = {}
-    for start in range(0, len(txs), IDS_PER_QUERY_MAX):
-        rows = Kept.objects.filter(tx__in=txs[start : start + IDS_PER_QUERY_MAX]).exclude(outcome=UNKNOWN)
-        bodies |= {tx: bytes(body) for tx, body in rows.values_list("tx", "body")}
-    return bodies
+    rows = execute_for("SELECT tx, body FROM ledger_kept WHERE tx IN ({}) AND outcome != 'unknown'", zip(txs))
+    return {tx: bytes(body) for tx, body in rows}
 
 
 def unresolved_rows(limit: int) -> Sequence[Kept]:

@@ -11,7 +11,8 @@ from bankweb.ledger.models import Batch, Claim, Kept, KeptLeg
 from bankweb.ledger.storage import spent_keys
 
 PRUNE_EVERY: Final = 250
-BATCHES_PER_PRUNE: Final = 10
+ROWS_PER_BATCH: Final = 25
+"""A stored batch counts as this many rows."""
 
 
 def delete_first(count: int, rows: QuerySet[Any]) -> None:
@@ -23,17 +24,18 @@ def delete_first(count: int, rows: QuerySet[Any]) -> None:
 _rows_since_prune = 0
 
 
-def prune_if_due(written_row_count: int, written_batch_count: int = 0) -> None:
-    """Count the written rows. After ``PRUNE_EVERY`` of them or any batch, delete expired and surplus rows.
+def prune_if_due(written_row_count: int) -> None:
+    """Count the written rows. After ``PRUNE_EVERY`` of them, delete expired and surplus rows.
 
     Payments wait while this runs, and after an idle day all keys have expired at once. So one call deletes
     only a limited number of rows. That number exceeds the number written, so a backlog still shrinks.
     """
     global _rows_since_prune  # noqa: PLW0603  (only the writer thread runs this)
-    _rows_since_prune += written_row_count + (PRUNE_EVERY if written_batch_count else 0)
+    _rows_since_prune += written_row_count
     if _rows_since_prune < PRUNE_EVERY:
         return
-    row_portion, batch_portion = 2 * _rows_since_prune, BATCHES_PER_PRUNE + written_batch_count
+    row_portion = 2 * _rows_since_prune
+    batch_portion = 1 + row_portion // ROWS_PER_BATCH
     _rows_since_prune = 0
     # The answers under keys expire by age. Other batches and transactions are limited in number.
     cutoff = timezone.now() - datetime.timedelta(hours=settings.KEY_HOURS)

@@ -17,33 +17,23 @@ from django.utils import timezone
 
 from bankweb.ledger.models import UNCOMMITTED, BulkPart, Referenced, ReferencedLeg
 from bankweb.ledger.search_keys import folded, spelling_key
+from bankweb.store import execute, execute_for, sql_time
 from consensus.client.results import ABORTED, COMMITTED, UNKNOWN
 
-IDS_PER_QUERY_MAX: Final = 500
-"""Maximum number of ids in one query, since databases limit the number of parameters."""
 _MAY_BE_COMMITTED: Final = (COMMITTED, UNKNOWN, ABORTED)
 
-# Raw SQL: these statements run for every transaction, and the ORM would take longer than the query itself.
 _INSERT: Final = """
     INSERT INTO ledger_referenced
         (tx, reference, body, legs, source, actor, is_keyed, incarnation, bank, created, spelling, outcome)
-    VALUES (%s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s, 'unknown')
-    ON CONFLICT (tx) DO NOTHING
+    VALUES {} ON CONFLICT (tx) DO NOTHING RETURNING id, reference, legs
 """
 _INSERT_LEGS: Final = """
-    INSERT INTO ledger_referencedleg (reference, account, referenced_id)
-    SELECT reference, {}, announced.id FROM ledger_referenced announced, {}
-    WHERE announced.id > %s
-    ON CONFLICT DO NOTHING
+    INSERT INTO ledger_referencedleg (reference, account, referenced_id) VALUES {} ON CONFLICT DO NOTHING
 """
-_ACCOUNT_AND_LEGS: Final = {
-    "sqlite": ("json_extract(value, '$[0]')", "json_each(legs)"),
-    "postgresql": ("(value ->> 0)::bigint", "json_array_elements(legs::json)"),
-}
-_LAST_ID: Final = "SELECT coalesce(max(id), 0) FROM ledger_referenced"
 _CONCLUDE: Final = """
-    UPDATE ledger_referenced SET outcome = %s, body = %s, incarnation = %s, bank = %s
-    WHERE tx = %s AND outcome = 'unknown'
+    UPDATE ledger_referenced
+    SET outcome = column1, body = column2, incarnation = CAST(column3 AS bigint), bank = column4
+    FROM (VALUES {}) given WHERE tx = column5 AND outcome = 'unknown'
 """
 _COLUMN_BY_TX: Final = {
     "sqlite": "SELECT json_group_object(tx, {column}) FROM json_each(%s) CROSS JOIN {table} ON tx = value",
@@ -78,22 +68,17 @@ def insert(announced: Sequence[tuple[Announcement, int, str]]) -> None:
     """
     if not announced:
         return
-    now = connection.ops.adapt_datetimefield_value(timezone.now())
-    with connection.cursor() as cursor:
-        cursor.execute(_LAST_ID)
-        last_before = cursor.fetchone()
-        cursor.executemany(
-            _INSERT,
-            [
-                (*each, ran_in or None, bank, now, spelling_key(each.reference))
-                for each, ran_in, bank in announced
-            ],
-        )
-        cursor.execute(_INSERT_LEGS.format(*_ACCOUNT_AND_LEGS[connection.vendor]), last_before)
-        cursor.execute(_LAST_ID)
-        if (last_surplus := cursor.fetchone()[0] - settings.KEPT_REFERENCES_MAX) > 0:
-            cursor.execute("DELETE FROM ledger_referenced WHERE id <= %s", (last_surplus,))
-            cursor.execute("DELETE FROM ledger_referencedleg WHERE referenced_id <= %s", (last_surplus,))
+    now = sql_time(timezone.now())
+    rows = (
+        (*each, ran_in or None, bank, now, spelling_key(each.reference), UNKNOWN)
+        for each, ran_in, bank in announced
+    )
+    new = execute_for(_INSERT, rows)
+    links = ((reference, leg[0], id) for id, reference, legs in new for leg in msgspec.json.decode(legs))
+    execute_for(_INSERT_LEGS, links)
+    if new and (last_surplus := max(new)[0] - settings.KEPT_REFERENCES_MAX) > 0:
+        execute("DELETE FROM ledger_referenced WHERE id <= %s", (last_surplus,))
+        execute("DELETE FROM ledger_referencedleg WHERE referenced_id <= %s", (last_surplus,))
 
 
 def conclude(answers: Sequence[tuple[str, bytes, int | None, str, str]]) -> None:
@@ -102,9 +87,7 @@ def conclude(answers: Sequence[tuple[str, bytes, int | None, str, str]]) -> None
     Each answer is (outcome, body, incarnation, bank, transaction id). Only the outcome ``unknown`` is ever
     replaced.
     """
-    if answers:
-        with connection.cursor() as cursor:
-            cursor.executemany(_CONCLUDE, answers)
+    execute_for(_CONCLUDE, answers)
 
 
 def withdraw(txs: Sequence[str]) -> None:
@@ -112,8 +95,7 @@ def withdraw(txs: Sequence[str]) -> None:
 
     The rows of their legs stay until old rows are pruned. They do no harm, since no id is used again.
     """
-    for start in range(0, len(txs), IDS_PER_QUERY_MAX):
-        Referenced.objects.filter(tx__in=txs[start : start + IDS_PER_QUERY_MAX], outcome=UNKNOWN).delete()
+    execute_for("DELETE FROM ledger_referenced WHERE tx IN ({}) AND outcome = 'unknown'", zip(txs))
 
 
 def find(tx: str) -> Referenced | None:
@@ -180,8 +162,6 @@ def of_lines(txs: Sequence[str]) -> tuple[dict[str, str], dict[str, str]]:
 
 
 def _column_by_tx(table: str, column: str, txs: Sequence[str]) -> dict[str, str]:
-    with connection.cursor() as cursor:
-        sql = _COLUMN_BY_TX[connection.vendor].format(table=table, column=column)
-        cursor.execute(sql, (msgspec.json.encode(txs).decode(),))
-        found: dict[str, str] = msgspec.json.decode(cursor.fetchone()[0] or "{}")
-    return found
+    sql = _COLUMN_BY_TX[connection.vendor].format(table=table, column=column)
+    [(found,)] = execute(sql, (msgspec.json.encode(txs).decode(),))
+    return msgspec.json.decode(found or "{}", type=dict[str, str])

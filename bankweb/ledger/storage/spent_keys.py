@@ -9,24 +9,23 @@ that database, and a key is also looked for under the ids that its owner had the
 
 import hashlib
 from collections.abc import Iterable, Sequence
-from itertools import batched
-from typing import Any, Final
+from typing import Final
 
 from django.conf import settings
-from django.db import connection
 
 from bankweb.identity.request_keys import USER_MARK
 from bankweb.rest.problems import Problem
 from bankweb.rest.retry import NO
+from bankweb.store import execute, execute_for
 from consensus.client.results import ANSWER_EXPIRED
 
 type OwnedKey = tuple[str, str]
 """A key's owner, and its text."""
 
 HASH_BYTES: Final = 16
-_VALUES_MAX: Final = 5_000
-_INSERT: Final = "INSERT INTO ledger_spentkey (hash) VALUES (%s) ON CONFLICT (hash) DO NOTHING"
+_INSERT: Final = "INSERT INTO ledger_spentkey (hash) VALUES {} ON CONFLICT (hash) DO NOTHING"
 _TRIM: Final = "DELETE FROM ledger_spentkey WHERE id <= (SELECT max(id) FROM ledger_spentkey) - %s"
+_FORMER_OWNERS: Final = "SELECT database, former, owner FROM ledger_formerowner WHERE owner IN ({})"
 
 
 def of_bulk(owner: str, text: str) -> OwnedKey:
@@ -51,9 +50,8 @@ def prefix_of(database: str) -> bytes:
 
 
 def add(keys: Iterable[OwnedKey]) -> None:
-    with connection.cursor() as cursor:
-        cursor.executemany(_INSERT, [(_hash_of(key),) for key in keys])
-        cursor.execute(_TRIM, (settings.KEPT_KEYS_MAX,))
+    execute_for(_INSERT, [(_hash_of(key),) for key in keys])
+    execute(_TRIM, (settings.KEPT_KEYS_MAX,))
 
 
 def add_hashes(hashes: Sequence[bytes]) -> None:
@@ -62,9 +60,8 @@ def add_hashes(hashes: Sequence[bytes]) -> None:
     The stored ones are filtered out first: even a failed insert uses up a row id, and the table's size is
     bounded by counting ids.
     """
-    with connection.cursor() as cursor:
-        stored = set(_stored(cursor, hashes))
-        cursor.executemany(_INSERT, [(each,) for each in hashes if each not in stored])
+    stored = _stored(hashes)
+    execute_for(_INSERT, [(each,) for each in hashes if each not in stored])
 
 
 def among(keys: Iterable[OwnedKey]) -> set[OwnedKey]:
@@ -73,38 +70,25 @@ def among(keys: Iterable[OwnedKey]) -> set[OwnedKey]:
     Look for a key's own row first, and call this afterwards. Another site may replace that row by a hash at
     any moment, so in the opposite order both lookups could miss the key.
     """
-    with connection.cursor() as cursor:
-        return among_with(cursor, keys)
-
-
-def among_with(cursor: Any, keys: Iterable[OwnedKey]) -> set[OwnedKey]:
     by_hash = {_hash_of(key): key for key in keys}
-    by_hash |= _by_former_hash(cursor, list(by_hash.values()))
-    return {by_hash[found] for found in _stored(cursor, list(by_hash))}
+    by_hash |= _by_former_hash(by_hash.values())
+    return {by_hash[found] for found in _stored(by_hash)}
 
 
-def _by_former_hash(cursor: Any, keys: list[OwnedKey]) -> dict[bytes, OwnedKey]:
+def _by_former_hash(keys: Iterable[OwnedKey]) -> dict[bytes, OwnedKey]:
     by_user: dict[str, list[OwnedKey]] = {}
     for key in keys:
         by_user.setdefault(key[0] if key[0].startswith(USER_MARK) else "", []).append(key)
-    rows = _select(cursor, "database, former, owner FROM ledger_formerowner WHERE owner", list(by_user))
     return {
         prefix_of(database) + _hash_of((former or owner, text)): (owner, text)
-        for database, former, user in rows
+        for database, former, user in execute_for(_FORMER_OWNERS, zip(by_user))
         for owner, text in by_user[user]
     }
 
 
-def _stored(cursor: Any, hashes: Sequence[bytes]) -> list[bytes]:
-    return [bytes(found) for (found,) in _select(cursor, "hash FROM ledger_spentkey WHERE hash", hashes)]
-
-
-def _select(cursor: Any, query: str, values: Sequence[object]) -> list[Any]:
-    rows = []
-    for some in batched(values, _VALUES_MAX, strict=False):
-        cursor.execute(f"SELECT {query} IN ({', '.join(['%s'] * len(some))})", some)
-        rows += cursor.fetchall()
-    return rows
+def _stored(hashes: Iterable[bytes]) -> set[bytes]:
+    rows = execute_for("SELECT hash FROM ledger_spentkey WHERE hash IN ({})", zip(hashes))
+    return {bytes(found) for (found,) in rows}
 
 
 def problem() -> Problem:

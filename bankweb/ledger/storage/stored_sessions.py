@@ -9,34 +9,19 @@ No row is ever deleted, since the restore of an old backup can bring any session
 
 from collections.abc import Collection, Iterable, Mapping
 from itertools import batched
-from typing import Any, Final
-
-from django.db import connection
+from typing import Final
 
 from bankweb.ledger.models import StoredSession
-from bankweb.ledger.storage.references import IDS_PER_QUERY_MAX
+from bankweb.store import ROWS_PER_STATEMENT, execute, execute_for
 
 type Numbers = Mapping[str, int]
 """The highest transaction number of each client session, by the session's id in hex."""
 
-# Raw SQL, because it runs in every transaction that stores keys.
 _ADVANCE: Final = """
-    INSERT INTO ledger_storedsession (id, last, lost_from, lost_to) SELECT %s, %s, 0, 0 WHERE {}
-    ON CONFLICT (id) DO UPDATE
-    SET last = CASE WHEN excluded.last > ledger_storedsession.last
-        THEN excluded.last ELSE ledger_storedsession.last END
+    INSERT INTO ledger_storedsession (id, last, lost_from, lost_to) VALUES {}
+    ON CONFLICT (id) DO UPDATE SET last = excluded.last WHERE excluded.last > ledger_storedsession.last
 """
-_ADVANCE_ALWAYS: Final = _ADVANCE.format("TRUE")
-_IS_HELD: Final = "EXISTS (SELECT 1 FROM ledger_storedsession WHERE id = %s AND last >= %s)"
-_ADVANCE_IF_HELD: Final = _ADVANCE.format(_IS_HELD)
-_RAISE_IF_HELD: Final = (
-    f"UPDATE ledger_storedsession SET last = %s WHERE id = %s AND last < %s AND {_IS_HELD}"
-)
-"""SQL that raises a session's highest transaction number, if the session already has a row.
-
-It does nothing if the database has lost an id that this process stored earlier. It is tried before
-``_ADVANCE_IF_HELD``, which can also insert the row, but for which SQLite needs a slow temporary table.
-"""
+_HOLDS: Final = "SELECT 1 FROM ledger_storedsession WHERE id = %s AND last >= %s"
 
 
 class WentBackError(Exception):
@@ -51,12 +36,7 @@ def highest(ids: Iterable[tuple[str, int]]) -> dict[str, int]:
     return numbers
 
 
-def advance(numbers: Numbers) -> None:
-    with connection.cursor() as cursor:
-        advance_with(cursor, numbers, confirmed=None)
-
-
-def advance_with(cursor: Any, numbers: Numbers, confirmed: tuple[str, int] | None) -> None:
+def advance(numbers: Numbers, confirmed: tuple[str, int] | None = None) -> None:
     """Store ``numbers`` as the highest ids of their sessions, unless the database has lost a write.
 
     ``confirmed`` is an id that this process has stored earlier. If it is missing now, the database has lost
@@ -65,31 +45,21 @@ def advance_with(cursor: Any, numbers: Numbers, confirmed: tuple[str, int] | Non
     Raises:
         WentBackError: the database lacks the id ``confirmed``.
     """
-    sql = _ADVANCE_IF_HELD if confirmed else _ADVANCE_ALWAYS
-    for row in sorted(numbers.items()):  # sites that share the database lock the rows in one order
-        if confirmed:
-            cursor.execute(_RAISE_IF_HELD, (row[1], *row, *confirmed))
-            if cursor.rowcount:
-                continue
-        cursor.execute(sql, (*row, *(confirmed or ())))
-        if not cursor.rowcount:
-            raise WentBackError
-
-
-def _rows(sessions: Collection[str]) -> dict[str, StoredSession]:
-    chunks = batched(sessions, IDS_PER_QUERY_MAX, strict=False)
-    return {row.id: row for chunk in chunks for row in StoredSession.objects.filter(id__in=chunk)}
+    if numbers and confirmed and not execute(_HOLDS, confirmed):
+        raise WentBackError
+    rows = sorted(numbers.items())  # sites that share the database lock the rows in one order
+    execute_for(_ADVANCE, [(session, last, 0, 0) for session, last in rows])
 
 
 def lacking(numbers: Numbers) -> dict[str, int]:
     """Those of ``numbers`` that the database has neither stored nor accepted as lost."""
-    last = {session: row.last for session, row in _rows(numbers).items()}
+    last = {session: row.last for session, row in StoredSession.objects.in_bulk(numbers).items()}
     return {session: number for session, number in numbers.items() if number > last.get(session, 0)}
 
 
 def lacks_any(ids: Collection[tuple[str, int]]) -> bool:
     """Whether the database has lost any of the payments ``ids``, even if an admin has accepted the loss."""
-    rows = _rows({session for session, _ in ids})
+    rows = StoredSession.objects.in_bulk({session for session, _ in ids})
     return any(
         (row := rows.get(session)) is None or number > row.last or row.lost_from <= number <= row.lost_to
         for session, number in ids
@@ -103,7 +73,7 @@ def accept(numbers: Numbers) -> int:
     """
     lost = lacking(numbers)
     advance(dict.fromkeys(lost, 0))  # creates and locks the rows
-    for session, row in _rows(lost).items():
+    for session, row in StoredSession.objects.in_bulk(lost).items():
         if row.last < lost[session]:
             row.lost_from = row.lost_from or row.last + 1
             row.last = row.lost_to = lost[session]
@@ -117,9 +87,9 @@ def merge(others: Iterable[StoredSession]) -> None:
     Call this only after the backup's keys, references and bulk requests have been added. Otherwise the
     database would claim to have payments that it lacks.
     """
-    for chunk in batched(others, IDS_PER_QUERY_MAX, strict=False):
+    for chunk in batched(others, ROWS_PER_STATEMENT, strict=False):
         advance({other.id: 0 for other in chunk})  # creates and locks the rows
-        own = _rows([other.id for other in chunk])
+        own = StoredSession.objects.in_bulk([other.id for other in chunk])
         merged = [_merged(own[other.id], other) for other in chunk]
         StoredSession.objects.bulk_update(merged, ("last", "lost_from", "lost_to"))
 
