@@ -59,6 +59,7 @@ class Extra(TypedDict, total=False):
     """The members of a :class:`ProblemDocument` that only some problems have."""
 
     reason: str
+    cause: str
     retry: Retry
     id: str
     bulk: str
@@ -85,6 +86,9 @@ class ProblemDocument(msgspec.Struct):
     detail: Annotated[str, Meta(description="What went wrong in this request, and how to fix it.")]
     field: Annotated[str | UnsetType, Meta(description="The field that has the error.")] = UNSET
     reason: Annotated[str | UnsetType, Meta(description="Why the bank refused.")] = UNSET
+    cause: Annotated[str | UnsetType, Meta(description="`detail`, without what holds for this try only.")] = (
+        UNSET
+    )
     retry: Annotated[Retry | UnsetType, Meta(description=f"On the routes that pay. {RETRY_MEANING}")] = UNSET
     id: Annotated[
         str | UnsetType, Meta(description="The transaction, bulk request or run that it concerns.")
@@ -175,10 +179,13 @@ def invalid(field: str, cause: str, extra: Extra | None = None) -> Problem:
     return problem
 
 
-def unsent(code: str, cause: str, advice: str, extra: Extra | None = None, field: str = "") -> Problem:
-    """The refusal of a payment. It speaks only of this try, since an earlier one may have paid."""
-    problem = Problem(code, f"{cause}; nothing was sent now, {advice}", field, extra=extra)
+def unsent(
+    code: str, cause: str, advice: str, extra: Extra | None = None, field: str = "", did: str = "sent now"
+) -> Problem:
+    """The refusal of one try of a payment. An earlier one may have paid, so clients show the cause."""
+    problem = Problem(code, f"{cause}; nothing was {did}, {advice}", field)
     problem.cause = encodable(cause)
+    problem.extra = Extra(cause=problem.cause) | (extra or {})
     return problem
 
 

@@ -76,6 +76,14 @@ def may_have_paid(replies: Sequence[Reply]) -> bool:
     return not all(map(_did_nothing, replies))
 
 
+def cause_of(reply: Reply) -> str:
+    """Why a request has failed. It does not say that nothing was done, since an earlier try may have paid."""
+    if not isinstance(reply, Answer):
+        return str(reply)
+    body = reply.body
+    return str(body.get("cause") or body.get("detail") or body.get("title") or f"it answered {reply.status}")
+
+
 class Response(NamedTuple):
     status: int
     headers: http.client.HTTPMessage

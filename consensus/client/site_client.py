@@ -42,6 +42,7 @@ from consensus.client.rest import (
     Answer,
     Reply,
     RestApi,
+    cause_of,
     ends_payment,
     is_result,
     may_have_paid,
@@ -682,6 +683,4 @@ def _failure(reply: Reply) -> tuple[str, str]:
     if reply.status == 401:
         return WRONG_SECRET, TOKEN_REFUSED
     reason = reply.body.get("reason") or reply.body.get("code") or f"status_{reply.status}"
-    text = str(reply.body.get("detail") or reply.body.get("title") or f"it answered {reply.status}")
-    # Cut off this ending, which is about one try. The client appends its own when it raises an exception.
-    return str(reason), text.partition("; nothing was done")[0]
+    return str(reason), cause_of(reply)

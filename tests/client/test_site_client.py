@@ -290,6 +290,7 @@ async def test_resolve_looks_up_an_earlier_transaction_by_id(site: FakeSite) -> 
     ("status", "answer", "error", "error_pattern"),
     [
         (503, {"detail": "cluster 1 has no majority (n1 of n1–n3); nothing was done, send it again",
+               "cause": "cluster 1 has no majority (n1 of n1–n3)",
                "reason": "no_majority", "code": "refused", "retry": "same_key"}, RefusedError,
          r"^cluster 1 has no majority \(n1 of n1–n3\); nothing was done, call again once a majority"),
         (400, {"detail": "legs: too odd", "retry": "no"}, AbortedError, "^aborted: legs: too odd$"),

@@ -26,9 +26,10 @@ async def test_committed_transfer_reports_its_log_position(site: Site, bank: Fak
 async def test_refusal_says_when_to_send_again(site: Site, bank: FakeBank) -> None:
     bank.verdicts = ["refused:no_majority", "refused:locked"]
     transfer = {"sender": 1, "receiver": 2, "amount": 1}
-    details = [(await site.post("/api/transactions/", transfer)).json["detail"] for _ in range(2)]
+    problems = [(await site.post("/api/transactions/", transfer)).json for _ in range(2)]
+    details = [problem["detail"] for problem in problems]
+    assert details[1] == f"{problems[1]['cause']}; nothing was done, send it again"
     assert details[0].endswith("nothing was done, send it again once a majority is up and connected")
-    assert details[1].endswith("nothing was done, send it again")
 
 
 async def test_aborted_transfer_is_answered_with_200(site: Site, bank: FakeBank) -> None:

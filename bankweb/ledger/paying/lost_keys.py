@@ -270,7 +270,9 @@ def _accept(requests: list[tuple[Numbers, str]]) -> list[None]:
 
 def problem() -> Problem:
     cause = "the site's database has lost keys, so it cannot tell whether this was paid before"
-    return unsent("conflict", cause, REMEDY, {"reason": KEYS_LOST, "retry": NO}, "Idempotency-Key")
+    refusal = unsent("conflict", cause, REMEDY, {"reason": KEYS_LOST, "retry": NO}, "Idempotency-Key")
+    del refusal.extra["cause"]  # a client must show the remedy too
+    return refusal
 
 
 def silent_problem() -> Problem:

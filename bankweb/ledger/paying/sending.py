@@ -17,7 +17,7 @@ from bankweb.ledger.paying.outcomes import Told
 from bankweb.ledger.paying.resolver import outcome_resolver
 from bankweb.ledger.storage.records import Record, StoredClaim
 from bankweb.ledger.storage.unstored import unstored
-from bankweb.rest.problems import Extra, Problem
+from bankweb.rest.problems import Extra, Problem, unsent
 from consensus.client.results import COMMITTED, NO_MAJORITY, REFUSED, TxResult
 from consensus.trace.words import in_words
 
@@ -124,10 +124,8 @@ def _refusal_problem(result: TxResult) -> Problem:
     reason = result.reason or "unavailable"
     extra: Extra = {"reason": reason, "id": str(result.id)}
     if reason == "overloaded":
-        return Problem(
-            "overloaded", "the bank has too much to do; nothing was done, send it again", extra=extra
-        )
+        return unsent("overloaded", "the bank has too much to do", "send it again", extra, did="done")
     coordinator = result.clusters[0]  # no other cluster was asked
     cause = result.detail or f"cluster {coordinator} refused until the deadline: {in_words(reason)}"
     condition = " once a majority is up and connected" if reason == NO_MAJORITY else ""
-    return Problem("refused", f"{cause}; nothing was done, send it again{condition}", extra=extra)
+    return unsent("refused", cause, f"send it again{condition}", extra, did="done")

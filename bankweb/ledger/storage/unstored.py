@@ -27,7 +27,7 @@ from django.conf import settings
 from bankweb.ledger.storage import key_rows, outcome_rows
 from bankweb.ledger.storage.batch_rows import StoredBatch
 from bankweb.ledger.storage.records import BatchEnded, Claiming, Record, TimedRecord, split_batch_results
-from bankweb.rest.problems import Problem
+from bankweb.rest.problems import unsent
 from bankweb.runs.jobs import Jobs
 from bankweb.store import Handler, StoreError, writer
 from consensus.protocol.types import TxId
@@ -308,8 +308,8 @@ class Unstored:
 
     def require_room(self) -> None:
         if self._pending_bytes > BYTES_MAX:
-            detail = "the site's database has stored nothing for too long; nothing was done, send it again"
-            raise Problem("overloaded", detail, extra={"reason": "overloaded"})
+            cause = "the site's database has stored nothing for too long"
+            raise unsent("overloaded", cause, "send it again", {"reason": "overloaded"}, did="done")
 
     def find(self, tx: str) -> TimedRecord | None:
         """A pending transaction by its id. For the results inside a batch, use :meth:`find_batch`."""

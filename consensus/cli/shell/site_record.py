@@ -14,8 +14,8 @@ from consensus.client.rest import (
     BULK_TIMEOUT_S,
     STILL_SENDING,
     Answer,
-    Reply,
     RestApi,
+    cause_of,
     is_result,
     may_have_paid,
 )
@@ -75,7 +75,7 @@ class SiteRecord:
         if answer.body.get("code") == KEY_REUSED:
             raise OvertakenError(_RIVAL)
         if answer.status != HTTPStatus.OK:
-            raise BackendError(_detail_of(answer))
+            raise BackendError(cause_of(answer))
 
     async def pay(self, columns: Columns, rows: list[int]) -> BulkResult:
         self._touched.update(*columns[:2])
@@ -86,7 +86,7 @@ class SiteRecord:
             return self._result(last.body)
         if isinstance(last, Answer) and last.body.get("code") == KEY_REUSED:
             return _alike(UNKNOWN, rows, OVERTAKEN, _RIVAL)
-        detail = STILL_SENDING if is_result(last) else _detail_of(last)
+        detail = STILL_SENDING if is_result(last) else cause_of(last)
         return _alike(UNKNOWN if may_have_paid(replies) else NOT_RUN, rows, "no_answer", detail)
 
     def _result(self, answer: dict[str, Any]) -> BulkResult:
@@ -95,12 +95,6 @@ class SiteRecord:
         if answer["reason"] == RESTORED or answer["incarnation"] != began_in:
             return BulkResult(codes, RESTORED, "the bank was reset or restored meanwhile")
         return BulkResult(codes, answer["reason"], answer["detail"] or "")
-
-
-def _detail_of(reply: Reply) -> str:
-    if not isinstance(reply, Answer):
-        return str(reply)
-    return str(reply.body.get("detail") or f"the answer was {reply.status}")
 
 
 def _alike(status: str, rows: list[int], reason: str, detail: str) -> BulkResult:
