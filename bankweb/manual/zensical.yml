@@ -41,7 +41,7 @@ plugins:
             filters:
               - "!^_"
               # What the parts of the client call on each other.
-              - "!^(require_running|now|call_.*|link.*|lane_ready|leader_up|session_lost|route|give_up)$"
+              - "!^(require_running|now)$"
             line_length: 1000 # the browser wraps signatures, so no formatter is needed
             members_order: source
             merge_init_into_class: true

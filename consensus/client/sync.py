@@ -4,22 +4,31 @@ import asyncio
 import inspect
 import os
 import threading
-from collections.abc import Callable, Coroutine, Iterable, Sequence
+from collections.abc import Callable, Coroutine, Iterable
 from concurrent.futures import Future
-from datetime import date
-from typing import Any, Final, Self
+from functools import wraps
+from typing import Any, Concatenate, Final, Self
 
 from consensus.client.bank import BankClient
 from consensus.client.bulks.shared import Save
 from consensus.client.checks import attach_result
 from consensus.client.errors import ClientError
-from consensus.client.results import BulkResult, ReadValues, TxResult
-from consensus.client.statements.statement import Statement
-from consensus.protocol.messages.client import Level
+from consensus.client.results import BulkResult
 from consensus.protocol.topology import Topology
-from consensus.protocol.types import AccountId, ClusterId, TxId
+from consensus.protocol.types import AccountId, TxId
 
 _NEVER_AWAITED: Final = "save: must be a plain function, because this client would never await it"
+
+
+def _blocking[**P, T](
+    method: Callable[Concatenate[BankClient, P], Coroutine[Any, Any, T]],
+) -> Callable[Concatenate[SyncBankClient, P], T]:
+    @wraps(method)
+    def call(self: SyncBankClient, /, *arguments: P.args, **options: P.kwargs) -> T:
+        # By name, since the client of a site overrides some methods.
+        return self._call(lambda client: getattr(client, method.__name__)(*arguments, **options))
+
+    return call
 
 
 class SyncBankClient:
@@ -85,9 +94,17 @@ class SyncBankClient:
                     self._background_by_pid[pid] = _Background(self._open_client, self._name)
         return self._background_by_pid[pid]
 
-    def ready(self, timeout_s: float = 10.0) -> bool:
-        """Wait until the client has a session in every cluster; see :meth:`BankClient.ready`."""
-        return self._call(lambda client: client.ready(timeout_s))
+    ready = _blocking(BankClient.ready)
+    wait_open = _blocking(BankClient.wait_open)
+    count_accounts = _blocking(BankClient.count_accounts)
+    open_accounts = _blocking(BankClient.open_accounts)
+    transfer = _blocking(BankClient.transfer)
+    submit = _blocking(BankClient.submit)
+    resolve = _blocking(BankClient.resolve)
+    read = _blocking(BankClient.read)
+    balance = _blocking(BankClient.balance)
+    balances = _blocking(BankClient.balances)
+    statement = _blocking(BankClient.statement)
 
     def new_tx_id(self, *, keep: bool = False) -> TxId:
         """Reserve an id that can be saved before it is used; see :meth:`BankClient.new_tx_id`.
@@ -111,46 +128,6 @@ class SyncBankClient:
             client.drop_tx_id(tx_id)
 
         self._call(drop)
-
-    def wait_open(
-        self, tx_id: TxId | str, payers: Iterable[AccountId], *, timeout_s: float | None = None
-    ) -> bool:
-        """Wait until another process could resolve ``tx_id``; see :meth:`BankClient.wait_open`."""
-        return self._call(lambda client: client.wait_open(tx_id, payers, timeout_s=timeout_s))
-
-    def count_accounts(self, *, deadline_s: float | None = None) -> int:
-        """How many accounts the bank has; see :meth:`BankClient.count_accounts`."""
-        return self._call(lambda client: client.count_accounts(deadline_s=deadline_s))
-
-    def open_accounts(
-        self,
-        count: int = 1,
-        *,
-        deadline_s: float | None = None,
-        tx_id: TxId | str | None = None,
-        keep: bool = False,
-    ) -> TxResult:
-        """Open ``count`` empty accounts; see :meth:`BankClient.open_accounts`."""
-        return self._call(
-            lambda client: client.open_accounts(count, deadline_s=deadline_s, tx_id=tx_id, keep=keep)
-        )
-
-    def transfer(
-        self,
-        sender: AccountId,
-        receiver: AccountId,
-        amount: int,
-        *,
-        deadline_s: float | None = None,
-        tx_id: TxId | str | None = None,
-        reference: str | None = None,
-    ) -> TxResult:
-        """Move ``amount`` from ``sender`` to ``receiver``; see :meth:`BankClient.transfer`."""
-        return self._call(
-            lambda client: client.transfer(
-                sender, receiver, amount, deadline_s=deadline_s, tx_id=tx_id, reference=reference
-            )
-        )
 
     def transfer_many(
         self,
@@ -193,90 +170,6 @@ class SyncBankClient:
         """See :meth:`BankClient.resolve_many`. ``save`` may block; it is called in another thread."""
         return self._call(
             lambda client: client.resolve_many(progress, deadline_s=deadline_s, save=_in_thread(save))
-        )
-
-    def submit(
-        self,
-        legs: Sequence[int] | Sequence[Sequence[int]],
-        conditions: Sequence[int] | Sequence[Sequence[int]] = (),
-        *,
-        deadline_s: float | None = None,
-        tx_id: TxId | str | None = None,
-        keep: bool = False,
-        reference: str | None = None,
-    ) -> TxResult:
-        """Run a transaction and return its outcome; see :meth:`BankClient.submit`."""
-        return self._call(
-            lambda client: client.submit(
-                legs,
-                conditions,
-                deadline_s=deadline_s,
-                tx_id=tx_id,
-                keep=keep,
-                reference=reference,
-            )
-        )
-
-    def resolve(
-        self,
-        tx_id: TxId | str,
-        *,
-        cluster: ClusterId | None = None,
-        payer: AccountId | None = None,
-        deadline_s: float | None = None,
-    ) -> TxResult:
-        """Get the final outcome of a transaction whose result was unknown; see :meth:`BankClient.resolve`."""
-        return self._call(
-            lambda client: client.resolve(tx_id, cluster=cluster, payer=payer, deadline_s=deadline_s)
-        )
-
-    def read(
-        self,
-        accounts: Sequence[AccountId],
-        level: Level | str = Level.LINEARIZABLE,
-        *,
-        bound_ms: int = 0,
-        versions: Sequence[int] = (),
-        deadline_s: float | None = None,
-    ) -> ReadValues:
-        """Read accounts of one cluster; see :meth:`BankClient.read`."""
-        return self._call(
-            lambda client: client.read(
-                accounts, level, bound_ms=bound_ms, versions=versions, deadline_s=deadline_s
-            )
-        )
-
-    def balance(
-        self, account: AccountId, level: Level | str = Level.LINEARIZABLE, *, deadline_s: float | None = None
-    ) -> int:
-        """The balance of an account; see :meth:`BankClient.balance`."""
-        return self._call(lambda client: client.balance(account, level, deadline_s=deadline_s))
-
-    def balances(
-        self,
-        accounts: Iterable[AccountId],
-        level: Level | str = Level.LINEARIZABLE,
-        *,
-        deadline_s: float | None = None,
-    ) -> dict[AccountId, int]:
-        """The balances of accounts in any clusters; see :meth:`BankClient.balances`."""
-        return self._call(lambda client: client.balances(accounts, level, deadline_s=deadline_s))
-
-    def statement(
-        self,
-        account: AccountId,
-        *,
-        since: date | None = None,
-        until: date | None = None,
-        limit: int | None = None,
-        cursor: str | None = None,
-        deadline_s: float | None = None,
-    ) -> Statement:
-        """The account's transfers, newest first; see :meth:`BankClient.statement`."""
-        return self._call(
-            lambda client: client.statement(
-                account, since=since, until=until, limit=limit, cursor=cursor, deadline_s=deadline_s
-            )
         )
 
     def close(self) -> None:

@@ -242,7 +242,7 @@ async def lose_a_try(world, client, skipped_numbers=0):
     leader.script = lambda node, m: [] if type(m) is Submit else world.serve(node, m)
     paying = asyncio.create_task(client.transfer(1, ELSEWHERE, 1, tx_id=tx_id, deadline_s=30))
     await until(leader.submits)
-    client.give_up(client.dispatcher.session(tx_id.session).pending[tx_id.number])
+    client.dispatcher.give_up(client.dispatcher.session(tx_id.session).pending[tx_id.number])
     assert (await paying).outcome == "unknown"
     leader.script = world.serve
     return tx_id, replace(leader.submits()[0], serial=0)
