@@ -121,12 +121,12 @@ class Gatherer(Listener):
             self._notice_other_traffic()
             self._gathered_at = time.monotonic()
 
-    async def gather_for(self, account: AccountId, *, fresh_s: float = FRESH_S) -> None:
+    async def gather_for(self, account: AccountId) -> None:
         """Collect the traffic like :meth:`gather`, and make sure that the placement includes ``account``.
 
         Raises a Problem (404) if the bank has no such account.
         """
-        await self.gather(fresh_s=fresh_s if account <= self.placement.accounts else 0.0)
+        await self.gather(fresh_s=FRESH_S if account <= self.placement.accounts else 0.0)
         if not 1 <= account <= self.placement.accounts:
             raise Problem("not_found", f"the bank has accounts 1 to {self.placement.accounts}, not {account}")
 

@@ -11,11 +11,11 @@ from typing import Any, Final
 import numpy as np
 
 from consensus.redistribution.partitioner.compiled import Ids
-from consensus.redistribution.partitioner.gains import make_terms, to_graph_arrays
+from consensus.redistribution.partitioner.gains import make_terms
 from consensus.redistribution.partitioner.hypergraph import ACCOUNTS, build, limits
 from consensus.redistribution.partitioner.order import greedy
 from consensus.redistribution.partitioner.portfolio import QUICK, partition
-from consensus.redistribution.partitioner.request import Request, sample_of
+from consensus.redistribution.partitioner.request import Request
 from consensus.redistribution.partitioner.traffic import Sample
 
 EPSILON: Final = 0.1
@@ -34,7 +34,7 @@ def answer(request: Request) -> dict[str, Any]:
     In the result, ``moves`` lists (vertex, from block, to block). ``before`` and ``after`` are the
     percentages of transactions that span several blocks, without and with these moves.
     """
-    sample, current_blocks = sample_of(request)
+    sample, current_blocks = request.sample, request.current
     can_improve = sample.count > 0 and request.k > 1
     moves = _find_moves(sample, current_blocks, request.k, request.seed) if can_improve else []
     target_blocks = current_blocks.copy()
@@ -68,7 +68,7 @@ def _find_moves(sample: Sample, current_blocks: Ids, k: int, seed: int) -> list[
         graph, k, limit, seed, current=home_blocks, price=MOVE_PRICE, locked=locked, effort=QUICK
     ).part
     # Order the moves, best first. The first three columns of a row are (vertex, from block, to block).
-    ordered_moves = greedy(to_graph_arrays(graph), make_terms(limit, k), home_blocks, target_blocks, k)
+    ordered_moves = greedy(graph, make_terms(limit, k), home_blocks, target_blocks, k)
     return [
         [int(active_accounts[vertex]), source, block]
         for vertex, source, block in ordered_moves[:, :3].tolist()

@@ -14,7 +14,7 @@ from consensus.redistribution.partitioner import plan_document, planner
 from consensus.redistribution.partitioner.groups import find_groups, newer_groups
 from consensus.redistribution.partitioner.idle import Room
 from consensus.redistribution.partitioner.move_list import explained, group_by_group
-from consensus.redistribution.partitioner.request import Limit, Request, sample_of
+from consensus.redistribution.partitioner.request import Limit, Request
 from consensus.redistribution.partitioner.traffic import Sample
 
 UNLIMITED_SLACK: Final = 1e3
@@ -35,7 +35,7 @@ def answer(request: Request) -> dict[str, Any]:
     Its ``predicted`` already includes the fields that :mod:`.reservations` adds to other plans, such as the
     range of error.
     """
-    (sample, current), k = sample_of(request), request.k
+    sample, current, k = request.sample, request.current, request.k
     periods = periods_of(sample, request.period)
     options = Options(
         k,
@@ -57,7 +57,7 @@ def answer(request: Request) -> dict[str, Any]:
         Limit.of(request.epsilon),
         max_moves=request.max_moves,
         locked=request.locked,
-        groups=newer_groups(groups, request.earlier_groups),
+        groups=newer_groups(groups, request.groups),
     )
     target, moved, expected, tried, placed = plan_epoch(
         periods, current, options, request.locked, request.misses, room

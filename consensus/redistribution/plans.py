@@ -7,7 +7,7 @@ Numba compiles the partitioner once per installation, which is called *warming*.
 import asyncio
 import copy
 import time
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from consensus import child
@@ -36,7 +36,6 @@ _PLANNING: Final = "consensus.redistribution.partitioner.planning:answer_aloud"
 _WARM_UP: Final = "consensus.redistribution.partitioner.warm_up:warm_at_lowest_priority"
 _BY_PERIODS: Final = "consensus.redistribution.period_plan:answer"
 _EXACT: Final = "consensus.redistribution.exact_partition:answer"
-_INTERPRETED: Final = {"NUMBA_DISABLE_JIT": "1"}
 ROUNDS_MAX: Final = 128
 """The maximum number of requests to one node per call of :func:`gather`. The next call reads the rest."""
 
@@ -246,7 +245,7 @@ async def make_plan(
     Args:
         sample: the transactions that the plan is based on.
         placement: where the accounts are.
-        options: keyword arguments for :func:`~consensus.redistribution.partitioner.request.request_of`.
+        options: fields of a :class:`~consensus.redistribution.partitioner.request.Request`.
         on_event: called with each progress event of the partitioner as it arrives.
 
     Returns:
@@ -257,24 +256,23 @@ async def make_plan(
     Raises:
         PlanError: the partitioner failed.
     """
-    from consensus.redistribution.partitioner.request import request_of
+    from consensus.redistribution.partitioner.request import Request
 
     sample = sample.among(placement.accounts)
     if placement.births and "given" not in options:
         # The bank can record only so many changes of the cluster that opens accounts.
         options = {**options, "locked": sorted({*options.get("locked", ()), placement.last_initial - 1})}
-    if options.get("period"):
-        request = request_of(sample, placement.blocks, len(placement.clusters), **options)
-        plan, _ = await _run_partitioner(_BY_PERIODS, request, environment=_INTERPRETED)
-        return _with_bank_ids(plan, placement.clusters), []
     if "quick" not in options:
         is_cold = sample.count <= QUICK_TRANSACTIONS_MAX and not await is_warm()
         is_grown = 0 in placement.sizes()  # the quick method fills an empty cluster with fewer moves
         options = {**options, "quick": is_cold or is_grown}
-    request = request_of(sample, placement.blocks, len(placement.clusters), **options)
-    if not request.quick:
-        _kill_warming()
-    plan, events = await _run_partitioner(_PLANNING, request, on_event, _INTERPRETED if request.quick else {})
+    request = Request(sample, placement.blocks, len(placement.clusters), **options)
+    plan, events = await _run_partitioner(
+        _BY_PERIODS if request.period else _PLANNING,
+        request,
+        on_event,
+        is_compiled=not (request.period or request.quick),
+    )
     return _with_bank_ids(plan, placement.clusters), events
 
 
@@ -287,9 +285,9 @@ async def adopt(sample: Sample, placement: Placement, blocks: npt.NDArray[np.int
     Raises:
         PlanError: the planner's process failed.
     """
-    given = placement.blocks.astype("<i4")
+    given = placement.blocks.copy()
     given[: len(blocks)] = blocks[: len(given)]
-    plan, _ = await make_plan(sample, placement, {"quick": True, "given": given.tobytes()})
+    plan, _ = await make_plan(sample, placement, {"quick": True, "given": given})
     return plan
 
 
@@ -308,30 +306,23 @@ async def partition_exactly(
     Raises:
         PlanError: no partition could be made.
     """
-    from consensus.redistribution.partitioner.request import request_of
+    from consensus.redistribution.partitioner.request import Request
     from consensus.redistribution.partitioner.traffic import Sample
 
     sample = Sample.of(placement.accounts, transactions)
-    request = request_of(sample, placement.blocks, len(placement.clusters))
-    environment = _INTERPRETED if sample.count <= INTERPRETED_TRANSACTIONS_MAX else {}
-    if not environment:
-        _kill_warming()
-    plan, _ = await _run_partitioner(_EXACT, request, environment=environment)
+    request = Request(sample, placement.blocks, len(placement.clusters))
+    plan, _ = await _run_partitioner(_EXACT, request, is_compiled=sample.count > INTERPRETED_TRANSACTIONS_MAX)
     clusters = placement.clusters
     moves = [(vertex + 1, clusters[source], clusters[target]) for vertex, source, target in plan["moves"]]
     return moves, plan["before"], plan["after"]
-
-
-def _kill_warming() -> None:
-    for task in _warming:
-        task.cancel()
 
 
 async def _run_partitioner(
     function: str,
     request: Request,
     on_event: Callable[[dict[str, Any]], None] = lambda event: None,
-    environment: Mapping[str, str] = {},
+    *,
+    is_compiled: bool = True,
 ) -> tuple[dict[str, Any], list[dict[str, Any]]]:
     """Pass a request to ``function`` in a child. Returns the plan, and the events that preceded it.
 
@@ -345,6 +336,10 @@ async def _run_partitioner(
         if len(events) < EVENTS_MAX:
             events.append(event)
 
+    if is_compiled:
+        for task in _warming:
+            task.cancel()
+    environment = {} if is_compiled else {"NUMBA_DISABLE_JIT": "1"}
     try:
         plan = await child.run(
             function, request, on_told=on_told, environment=environment, timeout_s=TIMEOUT_S

@@ -7,7 +7,7 @@ it. Unlike a redistribution started on the site, it stores no progress and canno
 import secrets
 import time
 from collections.abc import Callable, Iterable, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -49,7 +49,6 @@ class Reshard(msgspec.Struct, frozen=True):
 
 async def reshard(
     fleet: AdminClient,
-    max_moves: int | None = None,
     transactions: Iterable[Sequence[AccountId]] | None = None,
     on_progress: Callable[[str], None] = lambda text: None,
 ) -> Reshard:
@@ -57,7 +56,6 @@ async def reshard(
 
     Args:
         fleet: the client that sends administrative commands to the bank's nodes.
-        max_moves: maximum number of accounts to move; ignored if ``transactions`` is given.
         transactions: the transactions to plan for, each as a list of accounts. Even a very short list is
             accepted. With None, the plan is made from the transactions that the nodes have recorded, and it
             is refused if there are too few.
@@ -74,7 +72,8 @@ async def reshard(
             fleet, [AccountMove(*move) for move in exact_moves], before_pct, predicted_pct, on_progress
         )
     on_progress("The bank searches for a better place for each account.")
-    plan = await _plan_from_traffic(fleet, placement, max_moves)
+    sample = (await _gather_traffic(fleet)).window(time.time() * 1_000, HALF_LIFE_S)
+    plan, _events = await make_plan(sample, placement, {})
     before_pct, predicted_pct = plan["before"]["cross_shard_pct"], plan["predicted"]["cross_shard_pct"]
     if plan["status"] == "refused":
         return Reshard("refused", plan["reason"], before_pct, predicted_pct, 0, [])
@@ -117,15 +116,6 @@ async def _gather_traffic(admin: AdminClient) -> Traffic:
     for node in admin.topology.nodes:
         await gather(traffic, node, admin.ask_one)
     return traffic
-
-
-async def _plan_from_traffic(
-    admin: AdminClient, placement: Placement, max_moves: int | None
-) -> dict[str, Any]:
-    sample = (await _gather_traffic(admin)).window(time.time() * 1_000, HALF_LIFE_S)
-    options = {} if max_moves is None else {"max_moves": max_moves}
-    plan, _events = await make_plan(sample, placement, options)
-    return plan
 
 
 async def _move_accounts(

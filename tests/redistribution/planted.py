@@ -11,7 +11,7 @@ import numpy as np
 
 from consensus.redistribution import period_plan
 from consensus.redistribution.partitioner import planning
-from consensus.redistribution.partitioner.request import request_of
+from consensus.redistribution.partitioner.request import Request
 from consensus.redistribution.partitioner.traffic import Sample
 
 PLANNERS = ("compiled", "quick", "forecast")
@@ -29,8 +29,8 @@ def sample_of(accounts, pairs):
 def plan(planner, sample, current, k=3, **options):
     """The plan as the site gets it, but with accounts and clusters numbered from 0."""
     if planner == "forecast":
-        return period_plan.answer(request_of(sample, current, k, **{"period": sample.count, **options}))
-    request = request_of(sample, current, k, quick=planner == "quick", **options)
+        return period_plan.answer(Request(sample, current, k, **{"period": sample.count, **options}))
+    request = Request(sample, current, k, quick=planner == "quick", **options)
     return planning.answer(request, lambda event: None)
 
 

@@ -5,6 +5,7 @@ importing Numba.
 """
 
 import asyncio
+import pickle
 from pathlib import Path
 from unittest.mock import AsyncMock
 
@@ -14,7 +15,7 @@ import pytest
 from consensus import child
 from consensus.redistribution import plans
 from consensus.redistribution.partitioner import cache
-from consensus.redistribution.partitioner.request import request_of, sample_of
+from consensus.redistribution.partitioner.request import Request
 from consensus.redistribution.partitioner.traffic import Sample
 from consensus.supervisor.temporary_bank import topology_of
 
@@ -68,6 +69,8 @@ async def test_plan_kills_background_compilation_instead_of_waiting(
 
 
 def test_request_arrays_are_writable_as_the_compiled_code_expects() -> None:
-    sent = Sample(2, np.array([0, 2]), np.array([0, 1], dtype=np.int32), np.zeros(2, dtype=np.int64))
-    sample, current = sample_of(request_of(sent, np.array([0, 1], dtype=np.int32), 2))
-    assert all(each.flags.writeable for each in (sample.start, sample.accounts, sample.reads, current))
+    sent = Request(Sample.of(2, [[1, 2]]), np.array([0, 1], dtype=np.int32), 2)
+    request = pickle.loads(pickle.dumps(sent))
+    assert all(
+        each.flags.writeable for each in (request.sample.start, request.sample.accounts, request.current)
+    )

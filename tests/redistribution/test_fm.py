@@ -19,7 +19,6 @@ from consensus.redistribution.partitioner.gains import (
     gain_of,
     make_terms,
     overload,
-    to_graph_arrays,
 )
 from consensus.redistribution.partitioner.hypergraph import block_weights, costs, limits
 from consensus.redistribution.partitioner.refine import Stall, refine
@@ -51,16 +50,16 @@ def test_pass_reports_exact_gain_and_leaves_consistent_state(
     pull = np.zeros((vertices, k), dtype=np.int64)
     pull[np.arange(vertices), part] = move_price  # the reward for leaving a vertex in its initial block
     terms = make_terms(limits(graph, k, 1.0, 1.0), k, pull=pull)
-    state = compute_state(to_graph_arrays(graph), terms, part.copy(), k)
+    state = compute_state(graph, terms, part.copy(), k)
     initial_km1, initial_overload = costs(graph, part)[0], overload(state, terms)
-    moves, gain = fm_pass(to_graph_arrays(graph), state, terms, seed_state(seed), stall=1000)
+    moves, gain = fm_pass(graph, state, terms, seed_state(seed), stall=1000)
     moved_count = int((state.part != part).sum())
     assert costs(graph, state.part)[0] + move_price * moved_count == initial_km1 - gain
     assert gain == moves[:, 3].sum()  # a move is (vertex, source, target, gain)
     assert overload(state, terms) <= initial_overload
     if initial_overload == 0:
         assert gain >= 0
-    recomputed_state = compute_state(to_graph_arrays(graph), terms, state.part.copy(), k)
+    recomputed_state = compute_state(graph, terms, state.part.copy(), k)
     for name in ("pins_in", "sums", "block"):
         assert np.array_equal(getattr(state, name), getattr(recomputed_state, name)), name
     replayed = part.copy()
@@ -76,7 +75,7 @@ def test_gain_equals_the_difference_in_cost(inputs: tuple[Case, list[int], int])
     graph = graph_of(vertices, nets, loads)
     part = np.array(initial_blocks, dtype=np.int32)
     terms = make_terms(limits(graph, k, 1.0), k)
-    state = compute_state(to_graph_arrays(graph), terms, part.copy(), k)
+    state = compute_state(graph, terms, part.copy(), k)
     for vertex in range(vertices):
         for target in range(k):
             if target != part[vertex]:
@@ -96,7 +95,7 @@ def test_refinement_respects_move_budget_locks_and_limits(
     locked = np.array(data.draw(st.lists(st.booleans(), min_size=vertices, max_size=vertices)))
     limit = limits(graph, k, 0.5, 0.5)
     terms = make_terms(limit, k, home=part.copy(), budget=budget, locked=locked)
-    refined_part, _gain, final_overload = refine(to_graph_arrays(graph), part, k, terms, seed_state(seed))
+    refined_part, _gain, final_overload = refine(graph, part, k, terms, seed_state(seed))
     assert (refined_part != part).sum() <= budget
     assert np.array_equal(refined_part[locked], part[locked])
     initial_excess = np.maximum(block_weights(graph, part, k) - limit, 0)
@@ -111,9 +110,9 @@ def test_rebalance_brings_overloaded_partition_within_both_limits() -> None:
     graph = graph_of(vertices, nets, loads)
     part = np.zeros(vertices, dtype=np.int32)
     terms = make_terms(limits(graph, 3, 0.05, 0.05), 3)
-    state = compute_state(to_graph_arrays(graph), terms, part, 3)
+    state = compute_state(graph, terms, part, 3)
     assert overload(state, terms) > 0
-    moves = rebalance(to_graph_arrays(graph), state, terms, seed_state(0))
+    moves = rebalance(graph, state, terms, seed_state(0))
     assert overload(state, terms) == 0
     assert len(moves) < 2 * vertices
 
@@ -123,9 +122,7 @@ def test_partition_is_determined_by_the_seed() -> None:
     graph = graph_of(vertices, nets)
     part = np.arange(vertices, dtype=np.int32) % 4
     terms = make_terms(limits(graph, 4, 0.03), 4)
-    results = [
-        refine(to_graph_arrays(graph), part, 4, terms, seed_state(seed))[0].tolist() for seed in (5, 5, 6)
-    ]
+    results = [refine(graph, part, 4, terms, seed_state(seed))[0].tolist() for seed in (5, 5, 6)]
     assert results[0] == results[1]
     assert results[0] != results[2]
 
@@ -136,7 +133,7 @@ def refinement_events(stall: Stall) -> list[dict[str, Any]]:
     graph, part = graph_of(vertices, nets), np.arange(vertices, dtype=np.int32) % 3
     terms = make_terms(limits(graph, 3, 0.05, 0.05), 3)
     events: list[dict[str, Any]] = []
-    refine(to_graph_arrays(graph), part, 3, terms, seed_state(1), stall=stall, observer=events.append)
+    refine(graph, part, 3, terms, seed_state(1), stall=stall, observer=events.append)
     return events
 
 
@@ -171,10 +168,8 @@ def test_the_observer_sees_every_move_and_changes_nothing() -> None:
     part = np.arange(vertices, dtype=np.int32) % 4
     terms = make_terms(limits(graph, 4, 0.03), 4)
     events: list[dict[str, Any]] = []
-    observed_part, gain, _overload = refine(
-        to_graph_arrays(graph), part, 4, terms, seed_state(5), observer=events.append
-    )
-    unobserved_part, _gain, _overload = refine(to_graph_arrays(graph), part, 4, terms, seed_state(5))
+    observed_part, gain, _overload = refine(graph, part, 4, terms, seed_state(5), observer=events.append)
+    unobserved_part, _gain, _overload = refine(graph, part, 4, terms, seed_state(5))
     assert observed_part.tolist() == unobserved_part.tolist()
     replayed, gain_sum = part.copy(), 0
     for event in events:

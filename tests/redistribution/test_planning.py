@@ -18,7 +18,7 @@ from consensus.redistribution import plans
 from consensus.redistribution.partitioner import planning
 from consensus.redistribution.partitioner.plan_document import CURVE_POINTS, PARTNERS_SHOWN
 from consensus.redistribution.partitioner.planner import Options, plan
-from consensus.redistribution.partitioner.request import request_of
+from consensus.redistribution.partitioner.request import Request
 from consensus.redistribution.partitioner.traffic import Sample
 
 pytestmark = pytest.mark.long
@@ -42,7 +42,7 @@ def scattered_groups() -> tuple[Sample, Any]:
 
 async def test_subprocess_makes_the_same_plan_as_the_planner() -> None:
     sample, current_blocks = scattered_groups()
-    request = request_of(sample, current_blocks, 3, seed=7)
+    request = Request(sample, current_blocks, 3, seed=7)
     plan_document, events = await plans._run_partitioner(plans._PLANNING, request)
     assert {event["k"] for event in events} >= {"hg.moves", "hg.quality"}
     assert msgspec.json.decode(msgspec.json.encode([plan_document, events])) == [plan_document, events]
@@ -63,18 +63,12 @@ async def test_idle_accounts_do_not_decide_the_method(monkeypatch: pytest.Monkey
     assert run.call_args.args[1].quick is False
 
 
-def test_the_default_limits_of_options_can_be_passed_on_in_a_request() -> None:
-    sample, current, options = Sample.of(4, [[1, 2]]), np.zeros(4, dtype=np.int32), Options(2)
-    request = request_of(sample, current, 2, epsilon=options.epsilon, load_epsilon=options.load_epsilon)
-    assert msgspec.msgpack.encode(request) == msgspec.msgpack.encode(request_of(sample, current, 2))
-
-
 def test_snapshot_is_limited_in_size_and_includes_moved_accounts(monkeypatch: Any) -> None:
     monkeypatch.setattr("consensus.redistribution.partitioner.plan_document.VERTICES_SHOWN", 20)
     monkeypatch.setattr("consensus.redistribution.partitioner.plan_document.NETS_SHOWN", 15)
     sample, current_blocks = scattered_groups()
     events: list[dict[str, Any]] = []
-    plan_document = planning.answer(request_of(sample, current_blocks, 3), events.append)
+    plan_document = planning.answer(Request(sample, current_blocks, 3), events.append)
     snapshot = plan_document["snapshot"]
     assert len(snapshot["vertices"]) == 20 and 0 < len(snapshot["nets"]) <= 15
     # Both a move and a row of vertices begin with the account.
@@ -88,7 +82,7 @@ def test_cost_curve_runs_from_current_to_predicted_figures() -> None:
     sample, current_blocks = scattered_groups()
     reads = np.arange(ACCOUNTS, dtype=np.int64)
     plan_document = planning.answer(
-        request_of(replace(sample, reads=reads), current_blocks, 3), lambda event: None
+        Request(replace(sample, reads=reads), current_blocks, 3), lambda event: None
     )
     # Each row of the curve is (moves done, cost km1, load imbalance, account imbalance).
     curve = plan_document["course"]
@@ -119,7 +113,7 @@ async def test_invalid_request_is_reported_as_an_error() -> None:
 
 def test_partners_of_a_move_reflect_all_earlier_moves() -> None:
     sample, current_blocks = scattered_groups()
-    plan_document = planning.answer(request_of(sample, current_blocks, 3), lambda event: None)
+    plan_document = planning.answer(Request(sample, current_blocks, 3), lambda event: None)
     assert len(plan_document["partners"]) == len(plan_document["moves"])
     part = current_blocks.copy()
     for (account, source, target, *_), partners in zip(
@@ -137,7 +131,7 @@ def test_trial_events_are_flagged_and_come_first() -> None:
     """Before it makes the real plan, the planner makes a trial plan from a part of the traffic."""
     sample, current_blocks = scattered_groups()
     events: list[dict[str, Any]] = []
-    planning.answer(request_of(sample, current_blocks, 3), events.append)
+    planning.answer(Request(sample, current_blocks, 3), events.append)
     trial_flags = [event.get("trial", False) for event in events]
     assert trial_flags == sorted(trial_flags, reverse=True), "the trial comes first"
     assert True in trial_flags and False in trial_flags

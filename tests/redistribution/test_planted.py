@@ -63,7 +63,7 @@ def test_idle_accounts_move_only_to_make_room_and_keep_pace_with_the_busy_ones(p
 def test_accounts_that_are_read_locked_or_grouped_earlier_do_not_make_room(planner):
     kind = np.arange(CROWDED.accounts) % 4
     sample = replace(CROWDED.traffic(), reads=(kind == 1).astype(np.int64))
-    earlier = np.where(kind == 2, 0, -1).astype("<i4").tobytes()
+    earlier = np.where(kind == 2, 0, -1).astype(np.int32)
     made = plan(planner, sample, CROWDED.current, locked=list(range(303, 1_200, 4)), groups=earlier)
     assert set(kind[idle_moved(made, sample)]) == {0}
 
@@ -146,7 +146,7 @@ def test_plans_come_to_rest_beside_two_populations_that_trade_in_turn(busy):
     blocks, groups, moves = populations[0].current, np.full(900, -1), []
     for turn in range(8):
         sample = populations[turn % 2].traffic(turn=turn)
-        made = plan("forecast", sample, blocks, groups=groups.astype("<i4").tobytes())
+        made = plan("forecast", sample, blocks, groups=groups.astype(np.int32))
         blocks, groups = after(blocks, made["moves"]), newer_groups(find_groups(sample), groups)
         moves.append(len(made["moves"]))
     assert sum(moves[4:]) == 0, moves

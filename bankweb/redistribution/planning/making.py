@@ -229,9 +229,7 @@ class Planning:
         is_made_up = self.row.own_traffic or loads().is_own
         locked = self._locked | (spared().accounts() if is_made_up else set())
         options["locked"] = sorted(account - 1 for account in locked if account <= placement.accounts)
-        options["groups"] = (
-            (await earlier_groups(self.row.incarnation, sample.vertices)).astype("<i4").tobytes()
-        )
+        options["groups"] = await earlier_groups(self.row.incarnation, sample.vertices)
         may_be_unsteady = sample.count > FEW_MAX and "period" not in options
         if may_be_unsteady and not await asyncio.to_thread(is_steady, sample, placement.blocks):
             is_drifting = await asyncio.to_thread(has_drifted, sample, placement.blocks)

@@ -13,7 +13,6 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from consensus.redistribution.partitioner.compiled import Flags, Ids, Ints, Seeds, compiled, shuffled
-from consensus.redistribution.partitioner.gains import GraphArrays
 from consensus.redistribution.partitioner.hypergraph import ACCOUNTS, LOAD, Hypergraph, build
 from consensus.redistribution.partitioner.nets import sums
 
@@ -30,7 +29,7 @@ class Level(NamedTuple):
 
 @compiled
 def merge_vertices(
-    graph: GraphArrays, part: Ids, locked: Flags, heaviest: Ints, fewest: int, seeds: Seeds
+    graph: Hypergraph, part: Ids, locked: Flags, heaviest: Ints, fewest: int, seeds: Seeds
 ) -> tuple[Ids, int]:
     """Merge vertices in one pass. Returns the cluster of each vertex, and the number of clusters.
 

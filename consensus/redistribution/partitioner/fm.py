@@ -35,7 +35,6 @@ from consensus.redistribution.partitioner.compiled import (
     shuffled,
 )
 from consensus.redistribution.partitioner.gains import (
-    GraphArrays,
     State,
     Terms,
     fits,
@@ -43,6 +42,7 @@ from consensus.redistribution.partitioner.gains import (
     move,
     overload,
 )
+from consensus.redistribution.partitioner.hypergraph import Hypergraph
 
 FIT_TRIES_MAX: Final = 64
 """After this many vertices have failed to fit into a block, it counts as full until a vertex leaves it."""
@@ -79,7 +79,7 @@ def _update_candidates(buckets: Buckets, state: State, term: Terms, vertex: int,
 
 
 @compiled_in_place
-def _first_that_fits(graph: GraphArrays, state: State, term: Terms, buckets: Buckets, target: int) -> int:
+def _first_that_fits(graph: Hypergraph, state: State, term: Terms, buckets: Buckets, target: int) -> int:
     """Of the vertices that fit into ``target``, the one with the highest gain, or -1 if none is found."""
     tried_count = 0
     bucket = highest_bucket(buckets, target)
@@ -98,7 +98,7 @@ def _first_that_fits(graph: GraphArrays, state: State, term: Terms, buckets: Buc
 
 @compiled_in_place
 def _choose_move(
-    graph: GraphArrays, state: State, term: Terms, buckets: Buckets, is_full: Ids, k: int
+    graph: Hypergraph, state: State, term: Terms, buckets: Buckets, is_full: Ids, k: int
 ) -> tuple[int, int]:
     """The best move that fits, as (vertex, target), or (-1, -1). On a tie, the least full block wins.
 
@@ -123,7 +123,7 @@ def _choose_move(
 
 
 @compiled
-def fm_pass(graph: GraphArrays, state: State, term: Terms, seeds: Seeds, stall: int) -> Pass:
+def fm_pass(graph: Hypergraph, state: State, term: Terms, seeds: Seeds, stall: int) -> Pass:
     """Run one pass, and leave ``state`` at the best partition that the pass reached.
 
     The pass stops when nothing can move, or after ``stall`` moves without a new best partition.
@@ -180,7 +180,7 @@ def fm_pass(graph: GraphArrays, state: State, term: Terms, seeds: Seeds, stall: 
 
 
 @compiled
-def rebalance(graph: GraphArrays, state: State, term: Terms, seeds: Seeds) -> Ints:
+def rebalance(graph: Hypergraph, state: State, term: Terms, seeds: Seeds) -> Ints:
     """Move vertices out of overloaded blocks until all limits are met or no move fits.
 
     Vertices move in order of the cost of their move per unit of weight, cheapest first. If single moves
@@ -255,7 +255,7 @@ def rebalance(graph: GraphArrays, state: State, term: Terms, seeds: Seeds) -> In
 
 @compiled
 def _swap_vertices(
-    graph: GraphArrays,
+    graph: Hypergraph,
     state: State,
     term: Terms,
     seeds: Seeds,

@@ -27,24 +27,6 @@ UNLIMITED_BUDGET: Final = 2**62
 """The value of ``Terms.budget`` that allows any number of moves."""
 
 
-class GraphArrays(NamedTuple):
-    """The arrays of a :class:`Hypergraph`, in a form that compiled code accepts.
-
-    Attributes:
-        net_start, pins: the pins of net e are ``pins[net_start[e]:net_start[e + 1]]``.
-        net_weight: shape (m,).
-        vertex_weight: shape (n, 2), the number of accounts and the load of each vertex.
-        vertex_start, nets: the nets of vertex v are ``nets[vertex_start[v]:vertex_start[v + 1]]``.
-    """
-
-    net_start: Ints
-    pins: Ids
-    net_weight: Ints
-    vertex_weight: Ints
-    vertex_start: Ints
-    nets: Ids
-
-
 class Terms(NamedTuple):
     """The constraints and rewards that apply to moves. Functions receive them as the parameter ``term``.
 
@@ -84,12 +66,6 @@ class State(NamedTuple):
     moved: Ints
 
 
-def to_graph_arrays(graph: Hypergraph) -> GraphArrays:
-    return GraphArrays(
-        graph.net_start, graph.pins, graph.net_weight, graph.vertex_weight, graph.vertex_start, graph.nets
-    )
-
-
 def make_terms(
     limit: Ints,
     k: int,
@@ -113,7 +89,7 @@ def make_terms(
 
 
 @compiled
-def compute_state(graph: GraphArrays, term: Terms, part: Ids, k: int) -> State:
+def compute_state(graph: Hypergraph, term: Terms, part: Ids, k: int) -> State:
     """Compute the state for the partition ``part``. The array is not copied, so later moves change it."""
     vertex_count = len(part)
     net_count = len(graph.net_weight)
@@ -150,7 +126,7 @@ def gain_of(state: State, term: Terms, vertex: int, target: int) -> int:
 
 
 @compiled_in_place
-def fits(graph: GraphArrays, state: State, term: Terms, vertex: int, target: int) -> bool:
+def fits(graph: Hypergraph, state: State, term: Terms, vertex: int, target: int) -> bool:
     """Whether ``target`` has room for ``vertex`` and the budget allows the move."""
     for column in range(2):  # accounts, then load
         weight = graph.vertex_weight[vertex, column]
@@ -176,7 +152,7 @@ def overload(state: State, term: Terms) -> float:
 
 @compiled_in_place
 def move(
-    graph: GraphArrays,
+    graph: Hypergraph,
     state: State,
     term: Terms,
     vertex: int,

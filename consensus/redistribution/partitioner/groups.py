@@ -161,13 +161,13 @@ def labels_of(vertices: int, levels: list[Ints]) -> Ints:
     return labels
 
 
-def find_groups(sample: Sample, seed: int = 0) -> Ints:
+def find_groups(sample: Sample) -> Ints:
     """Find the groups of accounts that trade among themselves, and return each account's group, or -1.
 
     The groups are numbered from 0, largest first. Label propagation finds groups even in random traffic, so
     they are tested on transactions that it has not seen. If they fail that test, every account gets -1.
     """
-    rng = np.random.default_rng(seed)
+    rng = np.random.default_rng(0)
     active, vertex_of = np.flatnonzero(sample.uses()), np.cumsum(sample.uses() > 0, dtype=np.int32) - 1
     traffic = Sample(len(active), sample.start, vertex_of[sample.accounts], sample.reads[active])
     is_held_out = rng.random(sample.count) < HELD_OUT_SHARE

@@ -286,15 +286,6 @@ def _parse_hypergraph(rows: _Rows, name: str) -> ParsedHypergraph:
     return ParsedHypergraph(vertex_count, net_start, pins, net_weight, vertex_weight)
 
 
-def read_rows(data: bytes, name: str) -> tuple[Ints, Ints, Ints]:
-    """Return all numbers of a file, the index at which each row begins, and each row's line number.
-
-    Raises:
-        HmetisError: the file contains something other than numbers and comments.
-    """
-    return _parse_rows(_plain_text(data, name, None), name)
-
-
 def parse_partition(
     data: bytes, name: str, vertices: int, k: int, *, bytes_max: int | None = None, least: int | None = None
 ) -> Ids:
@@ -305,7 +296,9 @@ def parse_partition(
     Raises:
         HmetisError: the number of lines is wrong, or a line is not a block.
     """
-    blocks, row_start, line_numbers = _parse_rows(_plain_text(data, name, bytes_max), name)
+    blocks, row_start, line_numbers = _parse_rows(
+        _without_comments(_unpacked_text(data, name, bytes_max)), name
+    )
     overlong_rows = np.flatnonzero(np.diff(row_start) != 1)[:1].tolist()
     if overlong_rows or len(line_numbers) > vertices:
         line = line_numbers[min([*overlong_rows, vertices])]
@@ -328,10 +321,6 @@ def text_of(sample: Sample, *, vertex_weights: bool = False) -> str:
     loads = np.maximum(sample.uses() + sample.reads, 1).tolist() if vertex_weights else []
     header = f"{len(rows)} {sample.vertices} {11 if vertex_weights else 1}\n"
     return "".join((header, *rows, *(f"{load}\n" for load in loads)))
-
-
-def _plain_text(data: bytes, name: str, bytes_max: int | None) -> bytes:
-    return _without_comments(_unpacked_text(data, name, bytes_max))
 
 
 def _unpacked_text(data: bytes, name: str, bytes_max: int | None) -> bytes:

@@ -13,8 +13,7 @@ A partition is an array ``part`` that holds the block of each vertex, from 0 to 
   measures the extra work of cross-cluster transactions.
 """
 
-from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 import numpy as np
 
@@ -29,9 +28,8 @@ LOAD: Final = 1
 """The column of ``vertex_weight`` with each vertex's load. Column ``ACCOUNTS`` has its number of accounts."""
 
 
-@dataclass(frozen=True, slots=True)
-class Hypergraph:
-    """A hypergraph with ``n`` vertices, ``m`` nets and ``p`` pins.
+class Hypergraph(NamedTuple):
+    """A hypergraph with ``n`` vertices, ``m`` nets and ``p`` pins. Compiled code accepts only a tuple.
 
     Attributes:
         net_start: shape (m + 1,); the pins of net e are ``pins[net_start[e]:net_start[e + 1]]``.

@@ -24,7 +24,8 @@ from consensus.redistribution.partitioner.compiled import (
     random_below,
     shuffled,
 )
-from consensus.redistribution.partitioner.gains import GraphArrays, Terms
+from consensus.redistribution.partitioner.gains import Terms
+from consensus.redistribution.partitioner.hypergraph import Hypergraph, costs
 from consensus.redistribution.partitioner.refine import Stall, refine
 
 GROW_MAX: Final = 6_000
@@ -51,7 +52,7 @@ class Tries(NamedTuple):
 TRIES: Final = Tries()
 
 
-def best_of_tries(graph: GraphArrays, k: int, term: Terms, seeds: Seeds, fixed: Ids, effort: Tries) -> Ids:
+def best_of_tries(graph: Hypergraph, k: int, term: Terms, seeds: Seeds, fixed: Ids, effort: Tries) -> Ids:
     """Return the best of several refined initial partitions.
 
     Partitions are compared by *overload*, the amount by which they exceed the limits, and then by cost.
@@ -70,35 +71,14 @@ def best_of_tries(graph: GraphArrays, k: int, term: Terms, seeds: Seeds, fixed: 
             part = _grow_partition(graph, k, term.limit, seeds, fixed)
         else:
             part = _random_partition(graph, k, term.limit, seeds, fixed)
-        cost_before = _cost(graph, part, k, term.pull)
+        reward = int(term.pull[np.arange(vertices), part].sum()) if len(term.pull) else 0
+        cost_before = costs(graph, part)[0] - reward
         part, gain, overload = refine(graph, part, k, term, seeds, passes=6, stall=effort.stall)
         key = (overload, cost_before - gain)
         if best_part is None or key < best_key:
             best_part, best_key = part, key
     assert best_part is not None
     return best_part
-
-
-@compiled
-def _cost(graph: GraphArrays, part: Ids, k: int, pull: Ints) -> int:
-    """The cost of a partition: each net costs its weight for every block that it touches beyond the first.
-
-    ``pull[vertex, block]`` is a reward for having the vertex in that block, and is subtracted from the cost.
-    """
-    last_net_by_block = np.full(k, -1, dtype=np.int64)
-    total = 0
-    for net in range(len(graph.net_weight)):
-        blocks_touched = 0
-        for at in range(graph.net_start[net], graph.net_start[net + 1]):
-            block = part[graph.pins[at]]
-            if last_net_by_block[block] != net:
-                last_net_by_block[block] = net
-                blocks_touched += 1
-        total += (blocks_touched - 1) * graph.net_weight[net]
-    if len(pull):
-        for vertex in range(len(part)):
-            total -= pull[vertex, part[vertex]]
-    return total
 
 
 @compiled
@@ -113,13 +93,13 @@ def _lightest_block(block_weight: Ints, limit: Ints, k: int) -> int:
 
 
 @compiled
-def _add_weight(graph: GraphArrays, block_weight: Ints, target: int, vertex: int) -> None:
+def _add_weight(graph: Hypergraph, block_weight: Ints, target: int, vertex: int) -> None:
     for column in range(2):
         block_weight[target, column] += graph.vertex_weight[vertex, column]
 
 
 @compiled
-def _random_partition(graph: GraphArrays, k: int, limit: Ints, seeds: Seeds, fixed: Ids) -> Ids:
+def _random_partition(graph: Hypergraph, k: int, limit: Ints, seeds: Seeds, fixed: Ids) -> Ids:
     """Put each vertex into the lightest block, heavy vertices first, equal ones in random order."""
     vertices = len(graph.vertex_weight)
     part = fixed.copy()
@@ -142,7 +122,7 @@ def _random_partition(graph: GraphArrays, k: int, limit: Ints, seeds: Seeds, fix
 
 
 @compiled
-def _grow_partition(graph: GraphArrays, k: int, limit: Ints, seeds: Seeds, fixed: Ids) -> Ids:
+def _grow_partition(graph: Hypergraph, k: int, limit: Ints, seeds: Seeds, fixed: Ids) -> Ids:
     """Build a partition by greedy hypergraph growing."""
     vertices = len(graph.vertex_weight)
     part = np.full(vertices, -1, dtype=np.int32)

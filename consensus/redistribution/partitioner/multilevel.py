@@ -17,7 +17,7 @@ import numpy as np
 from consensus.redistribution.partitioner.coarsen import Level, contract, merge_vertices
 from consensus.redistribution.partitioner.compiled import Flags, Ids, Ints, Seeds
 from consensus.redistribution.partitioner.division import MULTILEVEL, V_CYCLE, Division
-from consensus.redistribution.partitioner.gains import UNLIMITED_BUDGET, GraphArrays, Terms, to_graph_arrays
+from consensus.redistribution.partitioner.gains import UNLIMITED_BUDGET, Terms
 from consensus.redistribution.partitioner.hypergraph import Hypergraph
 from consensus.redistribution.partitioner.initial import TRIES, Tries, best_of_tries, fixed_blocks
 from consensus.redistribution.partitioner.nets import sums
@@ -78,7 +78,7 @@ def multilevel(
         min_vertices = max(target_size, int(fine_graph.vertices / 1.8))
         # ``onto`` maps each vertex to its coarse vertex.
         onto, coarse_size = merge_vertices(
-            to_graph_arrays(fine_graph),
+            fine_graph,
             part_by_level[-1],
             locked_by_level[-1],
             max_merged_weight,
@@ -106,7 +106,7 @@ def multilevel(
     part = part_by_level[-1]
     parts: list[Ids] = []
     for depth in range(len(levels) - 1, -1, -1):
-        level_graph: GraphArrays = to_graph_arrays(levels[depth].graph)
+        level_graph = levels[depth].graph
         constraints = Terms(
             limit,
             pull_by_level[depth],

@@ -19,14 +19,15 @@ from consensus.redistribution.partitioner.buckets import (
     remove,
 )
 from consensus.redistribution.partitioner.compiled import Ids, Ints, compiled
-from consensus.redistribution.partitioner.gains import GraphArrays, Terms, compute_state, fits, gain_of, move
+from consensus.redistribution.partitioner.gains import Terms, compute_state, fits, gain_of, move
+from consensus.redistribution.partitioner.hypergraph import Hypergraph
 
 _SCAN_MAX: Final = 64
 """The most moves into one cluster that are examined in search of one that keeps it within its limits."""
 
 
 @compiled
-def greedy(graph: GraphArrays, term: Terms, current: Ids, target: Ids, k: int) -> Ints:
+def greedy(graph: Hypergraph, term: Terms, current: Ids, target: Ids, k: int) -> Ints:
     """Order the moves from ``current`` to ``target``, best first.
 
     Args:

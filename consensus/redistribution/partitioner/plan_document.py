@@ -12,7 +12,7 @@ from consensus.redistribution.partitioner.busy import Contest, Placed
 from consensus.redistribution.partitioner.move_list import nets_of
 from consensus.redistribution.partitioner.nets import Nets
 from consensus.redistribution.partitioner.planner import Plan
-from consensus.redistribution.partitioner.request import Request, sample_of
+from consensus.redistribution.partitioner.request import Request
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
 
 VERTICES_SHOWN: Final = 1_000
@@ -27,7 +27,7 @@ PAIRS_AT_ONCE: Final = 2_000_000
 
 
 def document(request: Request, made: Plan) -> dict[str, Any]:
-    sample, current = sample_of(request)
+    sample, current = request.sample, request.current
     target, dots = current.copy(), np.array(request.dots, dtype=np.intp)
     target[[move.account for move in made.moves]] = [move.target for move in made.moves]
     return {

@@ -22,7 +22,7 @@ from msgspec import UNSET, UnsetType
 from consensus.redistribution.partitioner.busy import BY_COST, WHOLE_GROUPS, Busy, Contest, Placed
 from consensus.redistribution.partitioner.compiled import Flags, Ids, Ints, seed_state
 from consensus.redistribution.partitioner.division import FLAT, Division
-from consensus.redistribution.partitioner.gains import make_terms, to_graph_arrays
+from consensus.redistribution.partitioner.gains import make_terms
 from consensus.redistribution.partitioner.hypergraph import ACCOUNTS, Hypergraph, hypergraph_of, limits
 from consensus.redistribution.partitioner.idle import Room
 from consensus.redistribution.partitioner.load_slack import LOAD_WEIGHT, LoadSlack
@@ -523,7 +523,7 @@ class _Search:
         k, homes = self._options.k, self._busy.homes
         terms = make_terms(self._limit(slack), k, pull=pull, home=homes, budget=budget, locked=self._locked)
         return refine(
-            to_graph_arrays(self._graph), part.astype(np.int32), k, terms, self._seeds, stall=QUICK.stall,
+            self._graph, part.astype(np.int32), k, terms, self._seeds, stall=QUICK.stall,
             observer=observer, label={"method": WHOLE_GROUPS, "level": 0},
         )[0]  # fmt: skip
 
@@ -572,8 +572,7 @@ def _among(graph: Hypergraph, accounts: Ints) -> Hypergraph:
         return graph
     index = np.zeros(graph.vertices, dtype=np.int32)
     index[accounts] = np.arange(len(accounts))
-    return replace(
-        graph,
+    return graph._replace(
         pins=index[graph.pins],
         vertex_weight=graph.vertex_weight[accounts],
         vertex_start=graph.vertex_start[np.r_[accounts, graph.vertices]],
@@ -601,7 +600,7 @@ def _ordered_moves(graph: Hypergraph, current: Ids, target: Ids, options: Option
     """The moves from ``current`` to ``target``, best first, as rows with the fields of :class:`Move`."""
     epsilon = options.transient
     limit = limits(graph, options.k, epsilon, None if options.load_epsilon is None else epsilon)
-    return greedy(to_graph_arrays(graph), make_terms(limit, options.k), current, target, options.k)
+    return greedy(graph, make_terms(limit, options.k), current, target, options.k)
 
 
 def plan_of(window: Sample, current: Ids, rows: Ints, k: int, placed: Placed | None = None) -> Plan:

@@ -10,7 +10,7 @@ from consensus import child
 from consensus.redistribution.partitioner import cache, quick
 from consensus.redistribution.partitioner.plan_document import document
 from consensus.redistribution.partitioner.planner import Options, plan
-from consensus.redistribution.partitioner.request import Request, sample_of
+from consensus.redistribution.partitioner.request import Request
 
 MOVES_SENT_MAX: Final = 20_000
 """At most this many moves of the search are sent as events."""
@@ -24,7 +24,7 @@ def answer(request: Request, on_event: Callable[[dict[str, Any]], None]) -> dict
     Raises:
         ValueError: arrays or options are invalid.
     """
-    sample, current = sample_of(request)
+    sample, current = request.sample, request.current
     options = Options(
         k=request.k,
         epsilon=request.epsilon,
@@ -44,15 +44,15 @@ def answer(request: Request, on_event: Callable[[dict[str, Any]], None]) -> dict
                 return
         on_event(event)
 
-    if request.given:
-        new_plan = quick.adopt(sample, current, np.frombuffer(request.given, "<i4"), request.k)
+    if request.given is not None:
+        new_plan = quick.adopt(sample, current, request.given, request.k)
     elif request.quick:
         staying = np.array(request.locked, dtype=np.int64)
-        new_plan = quick.plan(sample, current, options, staying, forward_event, request.earlier_groups)
+        new_plan = quick.plan(sample, current, options, staying, forward_event, request.groups)
     else:
-        locked = np.isin(np.arange(request.vertices), request.locked) if request.locked else None
+        locked = np.isin(np.arange(sample.vertices), request.locked) if request.locked else None
         new_plan = plan(
-            sample, current, options, locked=locked, observer=forward_event, groups=request.earlier_groups
+            sample, current, options, locked=locked, observer=forward_event, groups=request.groups
         )
     return document(request, new_plan)
 

@@ -24,7 +24,7 @@ import numpy as np
 from consensus.redistribution.partitioner import K_MAX
 from consensus.redistribution.partitioner.compiled import Flags, Ids, Ints, seed_state
 from consensus.redistribution.partitioner.division import FLAT, FROM_TRIAL, Division
-from consensus.redistribution.partitioner.gains import make_terms, to_graph_arrays
+from consensus.redistribution.partitioner.gains import make_terms
 from consensus.redistribution.partitioner.hypergraph import (
     ACCOUNTS,
     Hypergraph,
@@ -149,7 +149,7 @@ def partition(
 
     def refined(part: Ids, pass_observer: Observer | None = None) -> Ids:
         return refine(
-            to_graph_arrays(graph), part, k, terms, seed_state(seed), stall=effort.stall,
+            graph, part, k, terms, seed_state(seed), stall=effort.stall,
             observer=pass_observer, label={"method": FLAT},
         )[0]  # fmt: skip
 

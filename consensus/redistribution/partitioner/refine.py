@@ -13,7 +13,8 @@ import numpy as np
 
 from consensus.redistribution.partitioner.compiled import Ids, Ints, Seeds
 from consensus.redistribution.partitioner.fm import fm_pass, rebalance
-from consensus.redistribution.partitioner.gains import GraphArrays, Terms, compute_state, overload
+from consensus.redistribution.partitioner.gains import Terms, compute_state, overload
+from consensus.redistribution.partitioner.hypergraph import Hypergraph
 
 PASSES_MAX: Final = 20
 
@@ -54,7 +55,7 @@ MOVES_PER_EVENT: Final = 1_000
 
 
 def refine(
-    graph: GraphArrays,
+    graph: Hypergraph,
     part: Ids,
     k: int,
     term: Terms,

@@ -4,9 +4,10 @@ This module loads no compiled code.
 """
 
 import math
-from typing import Any, Final, NamedTuple
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final, NamedTuple
 
-import msgspec
 import numpy as np
 from msgspec import UNSET, UnsetType
 
@@ -102,22 +103,16 @@ def coverage(transactions: int, uses: Ints) -> Coverage:
     return Coverage(transactions, active_count, unseen_count, transactions_needed)
 
 
-class Request(msgspec.Struct):
-    """The input of the planner's process.
-
-    ``vertices`` is the number of accounts. ``start``, ``accounts`` and ``reads`` are the arrays of the window
-    (a :class:`.traffic.Sample`), and ``current`` holds the current block of each vertex. These four arrays
-    are encoded as little-endian bytes.
+@dataclass(frozen=True, eq=False)
+class Request:
+    """The input of the planner's process: a window of traffic, and the ``current`` block of each vertex.
 
     ``k`` is the number of blocks. It and the following fields, up to ``seed``, are described in
     :class:`.planner.Options`.
     """
 
-    vertices: int
-    start: bytes
-    accounts: bytes
-    reads: bytes
-    current: bytes
+    sample: Sample
+    current: Ids
     k: int
     max_moves: int | None = None
     price: float | None = None
@@ -125,49 +120,20 @@ class Request(msgspec.Struct):
     load_epsilon: float | UnsetType | None = UNSET
     multilevel: bool = False
     seed: int = 0
-    locked: list[int] = []
+    locked: Sequence[int] = ()
     """Vertices that must stay in their block."""
     quick: bool = False
     """Whether to use the planner that needs no compiled code (:mod:`.quick`)."""
-    given: bytes = b""
-    """A partition, encoded like ``current``, that becomes the plan in place of a search."""
+    given: Ids | None = None
+    """A partition that becomes the plan in place of a search."""
     period: int = 0
     """The number of transactions in each period, if the window is to be cut into periods; else 0.
 
     The plan is then made for a forecast of the next periods (:mod:`consensus.redistribution.period_plan`).
     """
-    misses: list[float] = []
+    misses: Sequence[float] = ()
     """The errors, in percentage points, of earlier plans' predictions of the share across."""
-    groups: bytes = b""
-    """For each vertex, the group in which an earlier plan found it, or -1. It is encoded like ``current``."""
-    dots: list[int] = []
+    groups: Ids | None = None
+    """For each vertex, the group in which an earlier plan found it, or -1."""
+    dots: Sequence[int] = ()
     """The vertices that the map draws. The plan's steps say what becomes of each."""
-
-    @property
-    def earlier_groups(self) -> Ids | None:
-        return np.frombuffer(self.groups, "<i4") if self.groups else None
-
-
-def request_of(sample: Sample, current: Ids, k: int, **options: Any) -> Request:
-    """Build the request for a plan. ``current`` holds the block of each vertex, from 0 to ``k`` - 1."""
-    return Request(
-        sample.vertices,
-        sample.start.astype("<i8").tobytes(),
-        sample.accounts.astype("<i4").tobytes(),
-        sample.reads.astype("<i8").tobytes(),
-        current.astype("<i4").tobytes(),
-        k,
-        **options,
-    )
-
-
-def sample_of(request: Request) -> tuple[Sample, Ids]:
-    """The reverse of :func:`request_of`: the window, and the current block of each vertex."""
-
-    def array(data: bytes, dtype: str) -> Any:
-        # A copy is writable. For a read-only array, Numba would compile everything a second time.
-        return np.frombuffer(data, dtype=dtype).copy()
-
-    start, accounts = array(request.start, "<i8"), array(request.accounts, "<i4")
-    sample = Sample(request.vertices, start, accounts, array(request.reads, "<i8"))
-    return sample, array(request.current, "<i4")

@@ -19,13 +19,11 @@ from consensus.redistribution.partitioner.buckets import Buckets
 from consensus.redistribution.partitioner.coarsen import contract
 from consensus.redistribution.partitioner.compiled import INTERPRETED, Ids, seed_state
 from consensus.redistribution.partitioner.gains import (
-    GraphArrays,
     State,
     Terms,
     fits,
     gain_of,
     make_terms,
-    to_graph_arrays,
 )
 from consensus.redistribution.partitioner.hypergraph import Hypergraph, build
 from consensus.redistribution.partitioner.multilevel import multilevel
@@ -70,7 +68,7 @@ def steps_of(small: SmallGraph) -> Steps:
         return _recording_refine(level)(*arguments, **options)
 
     start = np.array(small.sides, dtype=np.int32)
-    _recording_refine(flat)(to_graph_arrays(graph), start, 2, make_terms(limit, 2, pull=pull), seed_state(0))
+    _recording_refine(flat)(graph, start, 2, make_terms(limit, 2, pull=pull), seed_state(0))
     _calling(
         multilevel,
         contract=on_contract,
@@ -106,7 +104,7 @@ def _calling(function: Callable[..., Any], **names: Any) -> Callable[..., Any]:
 def _recording_refine(level: Level) -> Callable[..., Any]:
     positions: list[Position] = []
 
-    def on_choice(graph: GraphArrays, state: State, term: Terms, buckets: Buckets, *rest: Any) -> Any:
+    def on_choice(graph: Hypergraph, state: State, term: Terms, buckets: Buckets, *rest: Any) -> Any:
         vertex, target = fm._choose_move(graph, state, term, buckets, *rest)
         positions.append(_position(graph, state, term, buckets, None if vertex < 0 else vertex))
         return vertex, target
@@ -127,9 +125,7 @@ def _level(graph: Hypergraph, members: list[list[int]]) -> Level:
     )
 
 
-def _position(
-    graph: GraphArrays, state: State, term: Terms, buckets: Buckets, chosen: int | None
-) -> Position:
+def _position(graph: Hypergraph, state: State, term: Terms, buckets: Buckets, chosen: int | None) -> Position:
     moves = [(vertex, 1 - int(side)) for vertex, side in enumerate(state.part)]
     by_bucket: dict[int, list[int]] = {}
     for target, bucket in zip(*np.nonzero(buckets.head >= 0), strict=True):

@@ -365,13 +365,13 @@ class Traffic:
         sample = Sample(vertices, taken.start, taken.accounts, reads, half_life_s)
         return sample.reordered(np.argsort(taken.at_ms, kind="stable")) if in_order else sample
 
-    def recent(self, now_ms: float, span_s: float, until_s: float = 0.0) -> Ints:
-        """Count the accesses to each account, from ``span_s`` seconds ago to ``until_s`` seconds ago."""
+    def recent(self, now_ms: float, span_s: float) -> Ints:
+        """Count the accesses to each account in the last ``span_s`` seconds."""
         vertices = self.accounts
         accesses = np.zeros(vertices, dtype=np.int64)
-        start_ms, end_ms = now_ms - 1_000 * span_s, now_ms - 1_000 * until_s
+        start_ms = now_ms - 1_000 * span_s
         for chunk in (*self._sets.chunks(vertices, start_ms), *self._reads.chunks(vertices, start_ms)):
-            is_selected = (chunk.at_ms >= start_ms) & (chunk.at_ms < end_ms)
+            is_selected = (chunk.at_ms >= start_ms) & (chunk.at_ms < now_ms)
             accesses += np.bincount(chunk.select(is_selected).accounts, minlength=vertices)
         return accesses
 
