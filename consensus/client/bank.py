@@ -689,9 +689,7 @@ class BankClient:
         """
         if (channel := self._channels.get(cluster)) is None:
             return None
-        leadership = channel.leadership
-        nodes = sorted(leadership.cluster.members, key=lambda node: node != leadership.leader)
-        answer = await ask_leader(nodes, self.operator)
+        answer = await ask_leader(channel.leadership.leader_first(), self.operator)
         return None if answer is None or self.identity.excludes(answer.bank) else answer
 
     async def _require_accounts(self, accounts: Collection[AccountId], deadline_s: float | None) -> None:

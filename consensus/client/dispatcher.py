@@ -347,9 +347,6 @@ class Dispatcher:
     def open_sessions(self) -> Iterable[Session]:
         return self.sessions.all()
 
-    def lane_ready(self, lane: ClusterChannel) -> None:
-        self._readiness_changed.set()
-
     def leader_up(self, lane: ClusterChannel) -> None:
         self.reads.leader_up(lane.id)
         self.resolves.leader_up(lane.id)

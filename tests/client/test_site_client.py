@@ -420,10 +420,11 @@ async def test_a_cancelled_call_is_resumed_under_the_same_keys(site, monkeypatch
     monkeypatch.setattr(site_client, "BULK_REQUEST_MAX", 1)
     columns, saved = ([1, 2, 3], [4, 5, 6], [1, 1, 1]), []
 
-    def save(progress):
+    async def save(progress):
         saved.append(progress)
         if len(saved) == 2:
             call.cancel()
+            await asyncio.sleep(0)  # the request itself may be answered without a wait
 
     async with connect(f"{site.url}/?token=tok") as bank:
         call = asyncio.create_task(bank.transfer_many(*columns, save=save))

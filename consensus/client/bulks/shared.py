@@ -255,9 +255,7 @@ class Bulks:
         return {key[2]: origin for key, origin in self._origins.items() if key[:2] == present}
 
     async def _learn_origin(self, bank: str, incarnation: int, cluster: ClusterId) -> None:
-        heir = self.host.topology.heir_of(cluster)
-        members, leader = self.host.topology.cluster_by_id[heir].members, self.channels[heir].leadership
-        for node in sorted(members, key=lambda node: node != leader.leader):
+        for node in self.channels[self.host.heir_of(cluster)].leadership.leader_first():
             if (bank, incarnation, cluster) in self._origins:
                 return
             try:

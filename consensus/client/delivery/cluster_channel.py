@@ -101,8 +101,8 @@ class Host(Protocol):
     def session_lost(self, session: Session) -> None:
         """Called when a cluster has forgotten ``session``. New transactions must use another session."""
 
-    def lane_ready(self, lane: ClusterChannel) -> None:
-        """Called when the cluster of ``lane`` has opened a session."""
+    def wake_waiters(self) -> None:
+        """Called when a cluster has opened a session."""
 
     def leader_up(self, lane: ClusterChannel) -> None:
         """Called when the cluster of ``lane`` has a new leader, or the leader's connection is back."""
@@ -360,7 +360,7 @@ class ClusterChannel:
             return
         self._open_sent_at.pop(message.session, None)
         session.opened.add(self.id)
-        self._host.lane_ready(self)
+        self._host.wake_waiters()
         self.flush()
 
     def on_refused(self, link: NodeLink, message: Refused) -> None:

@@ -190,15 +190,11 @@ class Rerouting:
         A cluster gets one question at a time, however many requests wait.
         """
         host, leadership = self._host, channel.leadership
-
-        def nodes_from_leader() -> list[NodeId]:
-            return sorted(leadership.cluster.members, key=lambda node: node != leadership.leader)
-
         async with Informant(leadership.cluster, host.operator, self._is_current) as informant:
             try:
                 while questions:
                     accounts = list(islice(questions, ACCOUNTS_PER_QUESTION))
-                    claims = await informant.claims(accounts, nodes_from_leader())
+                    claims = await informant.claims(accounts, leadership.leader_first())
                     for account in list(questions) if claims is None else accounts:
                         del questions[account]
                     self._progress.set()

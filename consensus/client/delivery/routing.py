@@ -113,5 +113,8 @@ class Leadership:
         self.leader = hint if should_follow_hint else 0
         return True
 
+    def leader_first(self) -> list[NodeId]:
+        return sorted(self.cluster.members, key=lambda node: node != self.leader)
+
     def on_outcome(self) -> None:
         self._redirect_count = 0
