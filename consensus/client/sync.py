@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable, Coroutine, Iterable
 from concurrent.futures import Future
 from functools import wraps
-from typing import Any, Concatenate, Final, Self
+from typing import Any, Concatenate, Final, Self, cast
 
 from consensus.client.bank import BankClient
 from consensus.client.bulks.shared import Save
@@ -26,7 +26,7 @@ def _blocking[**P, T](
     @wraps(method)
     def call(self: SyncBankClient, /, *arguments: P.args, **options: P.kwargs) -> T:
         # By name, since the client of a site overrides some methods.
-        return self._call(lambda client: getattr(client, method.__name__)(*arguments, **options))
+        return cast(T, self._call(lambda client: getattr(client, method.__name__)(*arguments, **options)))
 
     return call
 
