@@ -15,7 +15,7 @@ import sqlite3
 import threading
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from functools import cache, cached_property
+from functools import cache, cached_property, wraps
 from itertools import batched, chain
 from typing import Any, Final
 
@@ -275,6 +275,15 @@ def writer() -> Writer:
 @cache
 def _reader() -> ThreadPoolExecutor:
     return ThreadPoolExecutor(max_workers=1, thread_name_prefix="site-reader")
+
+
+async def write[Result](change: Callable[..., Result], *args: Any) -> Result:
+    """Run a function that changes the database, in the writer's next transaction.
+
+    If that is rolled back, the function may be called again. Writes that are so frequent that they should
+    share their statements go to :meth:`Writer.write` instead.
+    """
+    return await writer().write(wraps(change)(lambda _: [change(*args)]), None)
 
 
 async def read[Result](query: Callable[..., Result], *args: Any) -> Result:

@@ -42,7 +42,7 @@ async def record(actor: str, command: str, arguments: dict[str, Any], result: st
     If the database write fails, the HTTP response is not affected. The entry is then written to the site's
     log file instead, and counted by :func:`lost_entry_count`.
 
-    To store a change and its log entry in one transaction, use :func:`entry`.
+    To store a change and its log entry in one transaction, use :func:`insert`.
     """
     await _write(*entry(actor, command, arguments, result))
 
@@ -88,6 +88,11 @@ def entry(actor: str, command: str, arguments: dict[str, Any], result: str) -> t
     return _insert_rows, Action(
         at=now, actor=actor, command=command, arguments=arguments, result=result[:_RESULT_CHARS_MAX]
     )
+
+
+def insert(actor: str, command: str, arguments: dict[str, Any], result: str = "ok") -> None:
+    """Add an action within the database transaction that carries it out."""
+    _insert_rows([entry(actor, command, arguments, result)[1]])
 
 
 def lost_entry_count() -> int:

@@ -195,12 +195,12 @@ def admit(name: str, role: Role, days: int, actor: str) -> str:
         user.full_clean()
     if _awaits_password(user):
         _store(user, role)
-        action_log.entry(actor, "person", {"name": user.username, "role": role.name.lower()}, "ok")[1].save()
+        action_log.insert(actor, "person", {"name": user.username, "role": role.name.lower()})
     elif (present := role_of(user)) != role:
         has = f"is {present.phrase}" if present else "has no access"
         raise forms.ValidationError(f"{user.username} {has}, not {role.phrase}; change that under People")
     if len(personal_tokens.valid_tokens_of(user)) >= personal_tokens.TOKENS_MAX:
         raise forms.ValidationError(f"{user.username} has {personal_tokens.TOKENS_MAX} tokens already")
     title = f"for {user.username}"
-    action_log.entry(actor, "token", {"name": title, "days": days}, "ok")[1].save()
+    action_log.insert(actor, "token", {"name": title, "days": days})
     return personal_tokens.make(user, title, days)

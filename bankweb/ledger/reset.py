@@ -21,7 +21,7 @@ from bankweb.rest.parsers import read_bytes
 from bankweb.rest.problems import Problem, invalid
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView
-from bankweb.store import StoreError, writer
+from bankweb.store import StoreError, write
 
 KEYS_PER_WRITE: Final = 500
 """The most keys that one write deletes. There can be millions, and payments wait for each write."""
@@ -88,12 +88,13 @@ async def _forget_keys(incarnation: int) -> None:
     try:
         await unstored().flush()
         await bulks.forget_keys(since_reset)
-        await writer().write(_forget_merges, None)
+        # A restore skips the rows that it has merged before, but must bring forgotten keys back.
+        await write(lambda: FormerOwner.objects.update(merged={}))
         # The hashes come last, since a key that expires meanwhile leaves one.
         for earlier in (Claim.objects.exclude(since_reset), SpentKey.objects.all()):
             after_pk: int | None = 0
             while after_pk is not None:
-                after_pk = await writer().write(_delete_portions, (earlier, after_pk))
+                after_pk = await write(_delete_portion, earlier, after_pk)
     except (StoreError, DatabaseError) as error:
         detail = (
             "the bank was reset, but the site's database failed before all keys were forgotten; ask again"
@@ -101,24 +102,8 @@ async def _forget_keys(incarnation: int) -> None:
         raise Problem("unconfirmed", detail) from error
 
 
-def _forget_merges(calls: list[None]) -> list[None]:
-    """Forget which rows of backups have been merged into this database.
-
-    A restore skips rows that were merged before, assuming that they were deleted to make room. After a reset
-    that forgets the keys, it must bring them back instead.
-    """
-    FormerOwner.objects.update(merged={})
-    return calls
-
-
-def _delete_portions(portions: list[tuple[QuerySet[Any], int]]) -> list[int | None]:
-    """For each query and primary key, delete the next ``KEYS_PER_WRITE`` rows after that key.
-
-    Returns the primary key of the last row that each has deleted, or None if no row was left.
-    """
-    last_pks = []
-    for rows, after_pk in portions:
-        pks = list(rows.filter(pk__gt=after_pk).order_by("pk").values_list("pk", flat=True)[:KEYS_PER_WRITE])
-        rows.model.objects.filter(pk__in=pks).delete()
-        last_pks.append(pks[-1] if pks else None)
-    return last_pks
+def _delete_portion(rows: QuerySet[Any], after_pk: int) -> int | None:
+    """Delete the next ``rows`` after a primary key. Returns the last one's, or None if none was left."""
+    pks = list(rows.filter(pk__gt=after_pk).order_by("pk").values_list("pk", flat=True)[:KEYS_PER_WRITE])
+    rows.model.objects.filter(pk__in=pks).delete()
+    return pks[-1] if pks else None

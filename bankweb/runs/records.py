@@ -131,23 +131,17 @@ class Records[Row: models.Model]:
         Raises:
             StoreError: neither the row nor the entries are stored.
         """
-        # If the write reports an error, this query finds out whether the row was stored anyway.
-        matching_rows = self._manager.filter(created=row.created, actor=row.actor)
-        await write_and_confirm(
-            store.writer().write(self._insert_with_log_entries, (row, logged)), matching_rows.exists
-        )
 
-    def _insert_with_log_entries(
-        self, items: list[tuple[Row, tuple[tuple[store.Handler, Any], ...]]]
-    ) -> list[None]:
-        for row, log_entries in items:
+        def insert() -> None:
             row.save(force_insert=True)
-            for write_log, entry in log_entries:
+            for write_log, entry in logged:
                 entry.arguments = {"id": row.pk, **entry.arguments}
                 write_log([entry])
-        for rows, kept_max in self._quotas:
-            store.keep_newest(self._manager.filter(rows), kept_max)
-        return [None] * len(items)
+            for rows, kept_max in self._quotas:
+                store.keep_newest(self._manager.filter(rows), kept_max)
+
+        is_stored = self._manager.filter(created=row.created, actor=row.actor).exists
+        await write_and_confirm(store.write(insert), is_stored)
 
     async def change(self, row: Row, **values: Any) -> None:
         """Set fields of a row, first in the database and then on the ``row`` object, which pages read."""
@@ -157,12 +151,7 @@ class Records[Row: models.Model]:
 
     async def write(self, row: Row, **values: Any) -> None:
         """Set fields of a row in the database only."""
-        await store.writer().write(self._update, (row.pk, values))
-
-    def _update(self, changes: list[tuple[int, dict[str, Any]]]) -> list[None]:
-        for run_id, values in changes:
-            self._manager.filter(pk=run_id).update(**values)
-        return [None] * len(changes)
+        await store.write(lambda: self._manager.filter(pk=row.pk).update(**values))
 
     async def find(self, key: int | str) -> Row:
         """The run whose id is ``key``. Raises a Problem (404) if there is no such run."""
@@ -190,18 +179,17 @@ class Records[Row: models.Model]:
 
     async def find_many(self, keys: list[int]) -> list[Row]:
         run_ids = [run_id for run_id in keys if run_id <= ID_MAX]
-        row_by_id = await store.read(lambda: {row.pk: row for row in self._manager.filter(pk__in=run_ids)})
+        row_by_id = await store.read(self._manager.in_bulk, run_ids)
         return [row_by_id[run_id] for run_id in run_ids if run_id in row_by_id]
 
     async def fail_unfinished(self) -> None:
         """Mark as failed the runs that were still unfinished when the site last stopped."""
-        await store.writer().write(self._fail_unfinished, None)
+        await store.write(self._fail_unfinished)
 
-    def _fail_unfinished(self, calls: list[None]) -> list[None]:
+    def _fail_unfinished(self) -> None:
         # A run from the future was made before the clock was set back.
         unfinished = self._manager.exclude(status__in=FINAL_STATUSES).exclude(
             created__range=(PROCESS_STARTED, now() + datetime.timedelta(minutes=1))
         )
         unfinished.filter(status=QUEUED).update(status=FAILED, error=NEVER_STARTED, ended=now())
         unfinished.update(status=FAILED, error=INTERRUPTED, ended=now())
-        return [None] * len(calls)

@@ -11,13 +11,13 @@ from typing import Any
 
 import pytest
 
+from bankweb import store
 from bankweb.ledger.background.ambient import (
     ACCOUNTS_PER_CLUSTER,
-    SWITCH_NAME,
     Ambient,
+    _save_switch,
     ambient,
     ranges,
-    write_switch,
 )
 from bankweb.orchestration.experiments import SCENARIO, Experiment, experiments
 from consensus.protocol.types import ZERO_PREFIX
@@ -175,7 +175,7 @@ async def test_traffic_that_was_asked_for_runs_without_visitors(
 ) -> None:
     settings.BANK_AMBIENT = setting
     if is_stored:
-        await write_switch(SWITCH_NAME, on=True, actor="")
+        await store.write(_save_switch, True, "")
     await ambient().begin()
     clock.ahead_s += 3_600
     await goes_on()

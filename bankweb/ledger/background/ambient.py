@@ -114,12 +114,12 @@ class Rate:
 class Ambient(Listener):
     """Sends the ambient traffic of this process."""
 
-    def __init__(self, seed: int = 0) -> None:
+    def __init__(self) -> None:
         self.switched_on = False
         self.mode: schemas.AmbientMode = OFF
         self.why = ""
         self.sent = self.committed = 0
-        self._rng = random.Random(seed)
+        self._rng = random.Random(0)
         self._skipped_until: dict[ClusterId, float] = {}
         self._all_traffic, self._own_traffic = Rate(), Rate()
         self._jobs = Jobs("ambient traffic")
@@ -135,7 +135,7 @@ class Ambient(Listener):
         database applies. If the database has no value, the traffic is on only if the setting is ``fresh``.
         """
         setting = settings.BANK_AMBIENT
-        stored_value = None if setting in ("on", "off") else await read_switch(SWITCH_NAME)
+        stored_value = None if setting in ("on", "off") else await _read_switch()
         self._set_switch(setting in ("on", "fresh") if stored_value is None else stored_value)
         self._is_asked_for = setting == "on" or stored_value is True
         self._last_visit_at = time.monotonic()
@@ -150,7 +150,7 @@ class Ambient(Listener):
 
     async def _store_and_set_switch(self, on: bool, actor: str) -> None:
         try:
-            await write_switch(SWITCH_NAME, on=on, actor=actor)
+            await store.write(_save_switch, on, actor)
         except StoreError:
             # The write may have committed before the connection broke. So read the value back in the
             # background, and report the error only if the new value is not confirmed in time.
@@ -168,7 +168,7 @@ class Ambient(Listener):
         """
         while True:
             try:
-                stored_value = await read_switch(SWITCH_NAME)
+                stored_value = await _read_switch()
             except DatabaseError:
                 await asyncio.sleep(SWITCH_POLL_S)
             else:
@@ -315,22 +315,10 @@ def ambient() -> Ambient:
 # --- the stored switch ----------------------------------------------------------------------------
 
 
-async def read_switch(name: str) -> bool | None:
-    row = await store.read(lambda: Switch.objects.filter(pk=name).first())
-    return None if row is None else bool(row.on)
+async def _read_switch() -> bool | None:
+    return await store.read(Switch.objects.filter(pk=SWITCH_NAME).values_list("on", flat=True).first)
 
 
-async def write_switch(name: str, *, on: bool, actor: str) -> None:
-    """Store the state of a switch, and record in the action log that the user ``actor`` has set it.
-
-    Both writes are in one database transaction, so the log always agrees with the stored state.
-    """
-    log_entry = action_log.entry(actor, name, {"on": on}, "ok")
-    switch_write = (_save_rows, Switch(name=name, on=on))  # a handler and the item that it writes
-    await store.writer().write_together(switch_write, log_entry)
-
-
-def _save_rows(rows: list[Any]) -> list[None]:
-    for row in rows:
-        row.save()
-    return [None] * len(rows)
+def _save_switch(on: bool, actor: str) -> None:
+    Switch(name=SWITCH_NAME, on=on).save()
+    action_log.insert(actor, SWITCH_NAME, {"on": on})

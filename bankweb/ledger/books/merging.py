@@ -75,16 +75,10 @@ class Merge(NamedTuple):
         )
 
 
-def merge(merges: list[Merge]) -> list[Merged]:
-    """Merge each chunk into the site's tables. This is a handler for the database writer."""
-    return list(map(_merge, merges))
-
-
-def _merge(merge: Merge) -> Merged:
+def merge(merge: Merge) -> Merged:
     here, disputes = owners.of(merge.head), []
     for name in here.added:
-        write_log, entry = action_log.entry("restore", "person-restored", {"name": name}, "ok")
-        write_log([entry])
+        action_log.insert("restore", "person-restored", {"name": name})
     match merge.chunk:
         case chunks.Keys(rows):
             disputes = _keys(merge, here, rows)

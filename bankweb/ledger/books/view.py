@@ -22,7 +22,7 @@ from bankweb.ledger.gateway import gateway
 from bankweb.ledger.paying import lost_keys, resolver, scope
 from bankweb.orchestration.bank import topology
 from bankweb.rest.problems import Problem
-from bankweb.store import StoreError, read, writer
+from bankweb.store import StoreError, read, write
 from consensus.backups import chunks
 from consensus.backups.site_books import NEXT_HEADER
 
@@ -104,7 +104,7 @@ async def _merge(request: HttpRequest) -> HttpResponse:
         if not await (await gateway().client()).wait_for_incarnation(restored_in):
             return _text("it has not heard of the restore yet", HTTPStatus.SERVICE_UNAVAILABLE)
         origins = await undone.origins()
-    merged = await writer().write(merging.merge, merging.Merge(head, chunk, origins))
+    merged = await write(merging.merge, merging.Merge(head, chunk, origins))
     if restored_in and isinstance(chunk, chunks.End):
         await resolver.resolve_inherited()
     return _answer(msgspec.json.encode(merged))

@@ -30,10 +30,6 @@ async def last() -> int:
     return (await store.read(BulkStart.objects.aggregate, Max("id")))["id__max"] or 0
 
 
-def add(row: Bulk) -> None:
-    BulkStart.objects.create(bulk=row)
-
-
 def since(guard: Guard) -> QuerySet[Bulk]:
     """The bulk requests that have started after ``guard.last_start``, except for the caller's own."""
     started = BulkStart.objects.filter(id__gt=guard.last_start).values("bulk")

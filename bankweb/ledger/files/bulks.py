@@ -41,7 +41,7 @@ from bankweb.ledger.files.bulk_statuses import (
     saved_codes,
 )
 from bankweb.ledger.gateway import gateway, identity, incarnation
-from bankweb.ledger.models import UNFINISHED, Bulk, BulkChanges, BulkPart, BulkTransfers
+from bankweb.ledger.models import UNFINISHED, Bulk, BulkChanges, BulkPart, BulkStart, BulkTransfers
 from bankweb.ledger.paying import keys, lost_keys, resolver
 from bankweb.ledger.paying.keys import Key
 from bankweb.ledger.storage import spent_keys, stored_sessions
@@ -209,10 +209,8 @@ async def _claimed(request: _Request, token: str, actor: str) -> Bulk:
     refusal = await lost_keys.refusal_of_files()
     if refusal and not await _is_answered_despite(refusal, request.row.owner, request.row.key):
         raise refusal
-    row = await store.writer().write(_claim, (request, token, actor))
-    if row is None:
-        raise spent_keys.problem()
-    if isinstance(row, RivalError):
+    row = await store.write(_claim, request, token, actor)
+    if isinstance(row, Exception):
         raise row
     return row
 
@@ -331,7 +329,7 @@ async def drop_rest(row: Bulk, actor: str) -> Bulk:
     if row.ended is None:
         raise Problem("conflict", "the request is still running; its rest can be dropped once it has stopped")
     is_dropped = Bulk.objects.filter(id=row.id, is_dropped=True).exists
-    write = store.writer().write(_drop, (row.id, actor))
+    write = store.write(_drop, row.id, actor)
     await carry_out_decision(write_and_confirm(write, is_dropped), row.id)
     try:
         row = await find(row.id)
@@ -353,7 +351,7 @@ async def forget_keys(since_reset: Q) -> None:
 
     ``since_reset`` selects the requests that were made after the reset, which are kept.
     """
-    await store.writer().write(_forget_keys, since_reset)
+    await store.write(_forget_keys, since_reset)
     # A runner ends at its next save. Until then, a new request with its key would join it.
     ended = Bulk.objects.filter(id__in=list(_running), key__startswith=_FORGOTTEN)
     ids: list[str] = await store.read(list, ended.values_list("id", flat=True))
@@ -367,7 +365,7 @@ async def _update(
     values["updated"] = now()
 
     async def write() -> None:
-        if not await store.writer().write(_update_own, (row.id, row.runner, values, changes, parts)):
+        if not await store.write(_update_own, row.id, row.runner, values, changes, parts):
             raise _TakenOverError
 
     await write_until_stored(write)
@@ -403,7 +401,8 @@ async def _settle(row: Bulk) -> None:
     if row.ended is None:  # another site may be running it
         await asyncio.sleep(max(0.0, _silence_left_s(row)))
         token = secrets.token_hex(8)
-        if not await store.writer().write(_take_over_if_silent, (row.id, row.updated, token)):
+        still_silent = Bulk.objects.filter(id=row.id, updated=row.updated)
+        if not await store.write(lambda: still_silent.update(runner=token)):
             return
         row.runner = token
     with contextlib.suppress(_TakenOverError):
@@ -536,57 +535,41 @@ async def describe(row: Bulk) -> schemas.BulkResult:
     return await bulk_statuses.describe(row, is_running=is_running(row))
 
 
-# --- handlers of the database writer -------------------------------------------------------------
+# --- on the writer's thread ----------------------------------------------------------------------
 
 
-def _claim(attempts: list[tuple[_Request, str, str]]) -> list[Bulk | RivalError | None]:
-    """Find or insert the row of each bulk request, and take it over if it has transfers left to send.
+def _claim(request: _Request, token: str, actor: str) -> Bulk | RivalError | Problem:
+    """Find or insert the row of a bulk request, and take it over if it has transfers left to send.
 
-    An attempt consists of the request, the token of the task that would run it, and the user's name. Taking
-    over writes the token into the row. The result is None for a key that has expired.
+    Taking over writes ``token``, that of the task that would run it, into the row. A refusal is returned,
+    since raising it would roll back the writes of other requests.
     """
+    wanted, columns, file, guard = request
     for expired in _expired():
-        others = expired.exclude(id__in=[request.row.id for request, _, _ in attempts])
-        _spend(others.order_by("updated")[: EXPIRED_PER_REQUEST * len(attempts)])
-    rows: list[Bulk | RivalError | None] = []
-    for (wanted, columns, file, guard), token, actor in attempts:
-        row = Bulk.objects.select_for_update().filter(owner=wanted.owner, key=wanted.key).first()
-        if row is None and spent_keys.among([spent_keys.of_bulk(wanted.owner, wanted.key)]):
-            rows.append(None)
-            continue
-        has_work = row is None or (row.body_hash == wanted.body_hash and (row.is_draft or is_unfinished(row)))
-        if guard and has_work and _has_rival(guard, columns):
-            rows.append(RivalError())
-            continue
-        if row is None:
-            row = wanted
-            row.runner, row.updated = token, now()
-            row.save(force_insert=True)
-            BulkTransfers.objects.create(
-                bulk=row, columns=zlib.compress(columns, level=1), file=file and zlib.compress(file, level=1)
-            )
-        elif token and has_work:
-            if row.is_draft:
-                row.is_draft, row.actor, row.created = False, actor, now()
-                row.incarnation, row.left_out = wanted.incarnation, wanted.left_out
-            row.runner, row.updated, row.ended = token, now(), None
-            row.save(
-                update_fields=(
-                    "runner",
-                    "updated",
-                    "ended",
-                    "is_draft",
-                    "actor",
-                    "created",
-                    "incarnation",
-                    "left_out",
-                )
-            )
-        if token and row.runner == token and row.size:
-            bulk_starts.add(row)
-            _log_action(actor, "bulk", {"id": row.id, "transfers": row.size}, "begun")
-        rows.append(row)
-    return rows
+        _spend(expired.exclude(id=wanted.id).order_by("updated")[:EXPIRED_PER_REQUEST])
+    row = Bulk.objects.select_for_update().filter(owner=wanted.owner, key=wanted.key).first()
+    if row is None and spent_keys.among([spent_keys.of_bulk(wanted.owner, wanted.key)]):
+        return spent_keys.problem()
+    has_work = row is None or (row.body_hash == wanted.body_hash and (row.is_draft or is_unfinished(row)))
+    if guard and has_work and _has_rival(guard, columns):
+        return RivalError()
+    if row is None:
+        row = wanted
+        row.runner, row.updated = token, now()
+        row.save(force_insert=True)
+        BulkTransfers.objects.create(
+            bulk=row, columns=zlib.compress(columns, level=1), file=file and zlib.compress(file, level=1)
+        )
+    elif token and has_work:
+        if row.is_draft:
+            row.is_draft, row.actor, row.created = False, actor, now()
+            row.incarnation, row.left_out = wanted.incarnation, wanted.left_out
+        row.runner, row.updated, row.ended = token, now(), None
+        row.save()
+    if token and row.runner == token and row.size:
+        BulkStart.objects.create(bulk=row)
+        action_log.insert(actor, "bulk", {"id": row.id, "transfers": row.size}, "begun")
+    return row
 
 
 def _has_rival(guard: Guard, columns: bytes) -> bool:
@@ -629,26 +612,16 @@ def _expired() -> list[QuerySet[Bulk]]:
     return [old.filter(file_hash=""), old.filter(is_draft=True), very_old]
 
 
-def _log_action(actor: str, command: str, arguments: dict[str, Any], result: str) -> None:
-    write_log, entry = action_log.entry(actor, command, arguments, result)
-    write_log([entry])
+def _drop(bulk_id: str, actor: str) -> None:
+    stopped = Bulk.objects.filter(UNFINISHED, id=bulk_id, ended__isnull=False)
+    if stopped.update(is_dropped=True, updated=now()):
+        action_log.insert(actor, "bulk-drop", {"id": bulk_id})
 
 
-def _drop(requests: list[tuple[str, str]]) -> list[None]:
-    for bulk_id, actor in requests:
-        if Bulk.objects.filter(UNFINISHED, id=bulk_id, ended__isnull=False).update(
-            is_dropped=True, updated=now()
-        ):
-            _log_action(actor, "bulk-drop", {"id": bulk_id}, "ok")
-    return [None] * len(requests)
-
-
-def _forget_keys(resets: list[Q]) -> list[None]:
-    for since_reset in resets:
-        earlier = Bulk.objects.exclude(since_reset).exclude(key__startswith=_FORGOTTEN)
-        end_for_good(earlier)
-        earlier.update(key=Concat(Value(_FORGOTTEN), F("id")), runner="")
-    return [None] * len(resets)
+def _forget_keys(since_reset: Q) -> None:
+    earlier = Bulk.objects.exclude(since_reset).exclude(key__startswith=_FORGOTTEN)
+    end_for_good(earlier)
+    earlier.update(key=Concat(Value(_FORGOTTEN), F("id")), runner="")
 
 
 def end_for_good(rows: QuerySet[Bulk]) -> None:
@@ -662,23 +635,17 @@ def end_for_good(rows: QuerySet[Bulk]) -> None:
 
 
 def _update_own(
-    updates: list[tuple[str, str, dict[str, Any], Sequence[BulkChanges], Sequence[BulkPart]]],
-) -> list[int]:
-    counts = []
-    for bulk_id, token, values, changes, parts in updates:
-        counts.append(Bulk.objects.filter(id=bulk_id, runner=token).update(**values))
-        if counts[-1]:
-            BulkChanges.objects.bulk_create(
-                map(copy.copy, changes)
-            )  # an attempt that fails leaves ids in them
-            BulkPart.objects.bulk_create(parts, ignore_conflicts=True)  # a flight can be in several saves
-            ids = [parse_tx_id(part.tx) for part in parts]
-            numbers = stored_sessions.highest((tx.session.hex(), tx.number) for tx in ids)
-            stored_sessions.advance(numbers, lost_keys.watch().confirmed)
-    return counts
-
-
-def _take_over_if_silent(attempts: list[tuple[str, datetime.datetime, str]]) -> list[int]:
-    return [
-        Bulk.objects.filter(id=id, updated=updated).update(runner=token) for id, updated, token in attempts
-    ]
+    bulk_id: str,
+    token: str,
+    values: dict[str, Any],
+    changes: Sequence[BulkChanges],
+    parts: Sequence[BulkPart],
+) -> bool:
+    if not Bulk.objects.filter(id=bulk_id, runner=token).update(**values):
+        return False
+    BulkChanges.objects.bulk_create(map(copy.copy, changes))  # an attempt that fails leaves ids in them
+    BulkPart.objects.bulk_create(parts, ignore_conflicts=True)  # a flight can be in several saves
+    ids = [parse_tx_id(part.tx) for part in parts]
+    numbers = stored_sessions.highest((tx.session.hex(), tx.number) for tx in ids)
+    stored_sessions.advance(numbers, lost_keys.watch().confirmed)
+    return True

@@ -31,7 +31,7 @@ from bankweb.orchestration.bank import topology
 from bankweb.rest.problems import Problem, unsent
 from bankweb.rest.retry import NO
 from bankweb.runs.jobs import Jobs
-from bankweb.store import read, writer
+from bankweb.store import read, write
 from consensus.client.keyed_sessions import KeyedSessions
 from consensus.client.results import KEYS_LOST
 from consensus.protocol.messages.client import Level
@@ -240,8 +240,7 @@ class Watch:
         """
         await self.look()
         if lost := self.lost:
-            write = writer().write(_accept, (lost, actor))
-            await write_and_confirm(write, lambda: not stored_sessions.lacking(lost))
+            await write_and_confirm(write(_accept, lost, actor), lambda: not stored_sessions.lacking(lost))
             with suppress(DatabaseError):  # the next request compares again
                 await self.compare()
         return bool(lost)
@@ -260,12 +259,9 @@ def _owners(payers: Iterable[AccountId]) -> set[ClusterId]:
     return set(filter(None, map(gateway().owner_of, payers)))
 
 
-def _accept(requests: list[tuple[Numbers, str]]) -> list[None]:
-    for lost, actor in requests:
-        if count := stored_sessions.accept(lost):
-            write_log, entry = action_log.entry(actor, "lost-keys-accept", {"sessions": count}, "ok")
-            write_log([entry])
-    return [None] * len(requests)
+def _accept(lost: Numbers, actor: str) -> None:
+    if count := stored_sessions.accept(lost):
+        action_log.insert(actor, "lost-keys-accept", {"sessions": count})
 
 
 def problem() -> Problem:

@@ -17,7 +17,7 @@ from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import connections
 from bankweb.rest.problems import Extra, Problem, unsent
 from bankweb.rest.retry import NO
-from bankweb.store import read, writer
+from bankweb.store import read, write
 from consensus.client.rest import scope_in
 from consensus.client.results import OTHER_SCOPE, OTHER_SITE
 
@@ -28,12 +28,12 @@ def _first_site() -> str:
     return "".join(topology().sites[:1])
 
 
-def _identify(calls: list[bool]) -> list[Database]:
+def _identify(is_first: bool) -> Database:
     row, _ = Database.objects.get_or_create(pk=1, defaults={"random_id": secrets.token_hex(16)})
-    if any(calls) and row.first_site != _first_site():
+    if is_first and row.first_site != _first_site():
         row.first_site = _first_site()
         row.save()
-    return [row] * len(calls)
+    return row
 
 
 async def identify_database() -> None:
@@ -43,7 +43,7 @@ async def identify_database() -> None:
     sites can tell whether they share its database.
     """
     global _database  # noqa: PLW0603
-    _database = await writer().write(_identify, bool(connections().is_first_site))
+    _database = await write(_identify, bool(connections().is_first_site))
 
 
 async def of(owner: str) -> str:
