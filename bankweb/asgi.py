@@ -8,6 +8,7 @@ import asyncio
 import gc
 import os
 import sys
+from importlib import import_module
 from typing import Final
 
 os.environ.setdefault("DJANGO_SETTINGS_MODULE", "bankweb.settings.local")
@@ -147,7 +148,8 @@ redistributions().start()
 runs.runs().restore()
 
 # These functions run when the first node (a "worker") connects.
-run_at_first_connection(lazy_imports.preload_packages)
+# Importing NumPy during a request would delay the other requests.
+run_at_first_connection(lambda: asyncio.to_thread(import_module, "numpy"))
 run_at_first_connection(_tune_garbage_collector)
 run_at_first_connection(resizing().resume)
 run_at_first_connection(trigger().start_if_enabled)

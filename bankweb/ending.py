@@ -72,6 +72,4 @@ async def _end(experiment: Experiment, actor: str) -> None:
     else:
         assert experiment.what == TESTSET, experiment.what
         run = runs().get(key)
-        action, end = ("testset-stop", runs().stop) if run.busy else ("testset-release", runs().release)
-        await end(run)
-        await action_log.record(actor, action, {"run": run.id}, "ok")
+        await runs().act(run, "stop" if run.busy else "release", actor)

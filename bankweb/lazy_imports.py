@@ -1,14 +1,8 @@
-"""Speeds up the start of the site by skipping or postponing imports."""
+"""Speeds up the start of the site by skipping imports."""
 
-import asyncio
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
-from importlib import import_module
-from typing import Final
-
-PRELOADED_PACKAGES: Final = ("numpy",)
-"""Packages to import in the background, because an import during a request would delay other requests."""
 
 
 @contextmanager
@@ -25,9 +19,3 @@ def without(*packages: str) -> Iterator[None]:
     finally:
         for name in blocked_packages:
             del sys.modules[name]
-
-
-async def preload_packages() -> None:
-    """Import the packages that pages will need, in a thread, after the site has started to serve."""
-    for name in PRELOADED_PACKAGES:
-        await asyncio.to_thread(import_module, name)

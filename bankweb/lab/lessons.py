@@ -38,10 +38,8 @@ def lessons() -> list[Lesson]:
     return [_read_lesson(path) for path in files[:LESSONS_MAX] if _is_valid_name(path.stem)]
 
 
-def find(name: object) -> Scenario | None:
+def find(name: str) -> Scenario | None:
     """Find a built-in scenario or a lesson by name; None when there is none."""
-    if type(name) is not str:
-        return None
     if name in scenarios():
         return scenarios()[name]
     path = path_of(name)

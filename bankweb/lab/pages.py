@@ -5,7 +5,7 @@ Each run is stored with its result as a ``Verdict``. In URLs and view arguments,
 
 import asyncio
 import json
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from django import forms
 from django.contrib import messages
@@ -52,7 +52,7 @@ async def lab(request: HttpRequest) -> HttpResponse:
     """``/lab/``: stories, exercises and scenarios (``lab.html``). POST starts a simulation."""
     if request.method == "POST":
         return await _verify_page(request, SimulationForm, "simulation")
-    return render(request, "lab.html", {"shelf": shelf(), "scenarios": cards()})
+    return render(request, "lab.html", {"shelf": shelf(), "scenarios": scenarios()})
 
 
 @require_safe
@@ -61,7 +61,7 @@ async def scenario_list(request: HttpRequest) -> HttpResponse:
     context = await _runs("scenarios")
     if request.headers.get("HX-Request"):
         return render(request, "partials/verdict_rows.html", context)
-    context |= {"scenarios": cards(), "lessons": await asyncio.to_thread(lessons)}
+    context |= {"scenarios": scenarios(), "lessons": await asyncio.to_thread(lessons)}
     return render(request, "scenarios.html", context)
 
 
@@ -217,25 +217,17 @@ async def cancel(request: HttpRequest, verdict: int) -> HttpResponse:
 
 
 @require_POST
-async def repeat(request: HttpRequest, verdict: int) -> HttpResponse:
+async def repeat(request: HttpRequest, verdict: int, seed: int | None = None) -> HttpResponse:
+    """Run the same again, or rerun and record one ``seed`` of a simulation, under the same faults."""
     try:
         row = await records.find(verdict)
+        if seed is not None:
+            return redirect("verdict", await _start_run(request, _body_to_repeat_seed(row, seed)))
         body = _body_to_repeat_run(row.kind, row.parameters)
         if row.kind == SCENARIO:
             new_row = await requests.start_scenario(checked(body, ScenarioRequest), actor_of(request))
             return redirect("verdict", new_row.pk)
         return redirect("verdict", await _start_run(request, body))
-    except Problem as problem:
-        messages.error(request, problem.detail)
-        return redirect("verdict", verdict)
-
-
-@require_POST
-async def repeat_seed(request: HttpRequest, verdict: int, seed: int) -> HttpResponse:
-    """``/lab/<id>/seeds/<seed>/``: rerun and record one seed of a simulation, under the same faults."""
-    try:
-        row = await records.find(verdict)
-        return redirect("verdict", await _start_run(request, _body_to_repeat_seed(row, seed)))
     except Problem as problem:
         messages.error(request, problem.detail)
         return redirect("verdict", verdict)
@@ -248,16 +240,6 @@ def _body_to_repeat_seed(row: Verdict, seed: int) -> dict[str, Any]:
     failures = (row.result or {}).get("failures", ())
     seed_failure = next((failure for failure in failures if failure["seed"] == seed), None)
     return body if seed_failure is None else {**body, "schedule": seed_failure["schedule"]}
-
-
-class Card(NamedTuple):
-    name: str
-    title: str
-    about: str
-
-
-def cards() -> tuple[Card, ...]:
-    return tuple(Card(name, scenario.title, scenario.about) for name, scenario in scenarios().items())
 
 
 # --- the course's report form ---------------------------------------------------------------------
@@ -282,22 +264,6 @@ class ReportForm(forms.Form):
     def __init__(self, *args: Any) -> None:
         super().__init__(*args, auto_id="report_%s")  # the form for test sets has fields of the same names
 
-    async def queue_report(self, actor: str) -> int | None:
-        """Queue the report and return the id of its run.
-
-        If the uploaded file is invalid, add an error to the form and return None.
-        """
-        upload, accounts = self.cleaned_data["file"], self.cleaned_data["accounts"]
-        parameters: dict[str, Any] = {} if accounts is None else {"accounts": accounts}
-        try:
-            if upload is not None:
-                parameters |= await reports.store_upload(upload.read(), upload.name)
-        except Problem as problem:
-            self.add_error("file", problem.cause)
-            return None
-        run = await requests.queue(REPORT, parameters, actor)
-        return int(run.pk)
-
 
 @shows_refusal
 @require_http_methods(["GET", "HEAD", "POST"])
@@ -313,12 +279,14 @@ async def report(request: HttpRequest) -> HttpResponse:
         return redirect(f"{reverse('testsets')}#report")
     form = ReportForm(request.POST, request.FILES)
     if form.is_valid():
+        upload, accounts = form.cleaned_data["file"], form.cleaned_data["accounts"]
+        parameters: dict[str, Any] = {} if accounts is None else {"accounts": accounts}
         try:
-            run_id = await form.queue_report(actor_of(request))
-            if run_id is not None:
-                return redirect("verdict", run_id)
+            if upload is not None:
+                parameters |= await reports.store_upload(upload.read(), upload.name)
+            return redirect("verdict", (await requests.queue(REPORT, parameters, actor_of(request))).pk)
         except Problem as problem:
-            form.add_error("file", problem.detail)
+            form.add_error("file", problem.cause)
     return testset_pages.render_list(request, {**place_of("testsets"), **await _report_context(form)}, 422)
 
 

@@ -22,13 +22,12 @@ from bankweb.file_ages import newest_first, own_files
 from bankweb.lab import case_lines
 from bankweb.rest.problems import invalid
 from bankweb.testsets.files import ACCOUNTS_MAX as ACCOUNTS_MAX
-from bankweb.testsets.files import COURSE_FILE, read_sets, read_shipped
+from bankweb.testsets.files import COURSE_FILE, bytes_of, read_sets, read_shipped
 from bankweb.testsets.stills import SUBJECTS, Step, Still, still_of
 from consensus import project
 from consensus.course.report.cases import CASES, Case, Part
 from consensus.course.testset.banks import BankSize, bank_for
 from consensus.course.testset.parser import parse
-from consensus.files.kinds import from_base64
 
 ACCOUNTS_DEFAULT: Final = 9_000
 ACCOUNTS_MIN: Final = 25
@@ -61,11 +60,7 @@ async def parameters_of(given: dict[str, Any]) -> dict[str, Any]:
     parameters = {"accounts": given["accounts"]} if "accounts" in given else {}
     content, name, upload_id = given.get("content"), given.get("name"), given.get("upload")
     if content is not None:
-        try:
-            data = from_base64(content) or content.encode()
-        except UnicodeEncodeError:
-            raise invalid("content", "cannot be encoded as UTF-8") from None
-        return parameters | await store_upload(data, name or "")
+        return parameters | await store_upload(bytes_of(content), name or "")
     if upload_id is not None:
         if not _UPLOAD_ID.fullmatch(upload_id) or not _upload_path(upload_id).is_file():
             raise invalid("upload", "this file is no longer stored; send its content again")

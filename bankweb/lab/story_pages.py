@@ -30,15 +30,11 @@ from consensus.scenarios.steps import Scenario, without_placeholders
 @require_http_methods(["GET", "HEAD", "POST"])
 async def scenario(request: HttpRequest, name: str) -> HttpResponse:
     """``/lab/scenarios/<name>/``: a scenario and its start buttons (``scenario.html``)."""
-    if request.method == "POST":
-        try:
+    try:
+        if request.method == "POST":
             body = {"name": name, "bank": request.POST.get("bank", PRIVATE), "by_step": True}
             row = await requests.start_scenario(checked(body, ScenarioRequest), actor_of(request))
             return redirect("verdict", row.pk)
-        except Problem as problem:
-            messages.error(request, problem.detail)
-            return redirect("scenarios")
-    try:
         definition = await asyncio.to_thread(lessons.find, name)
     except Problem as problem:
         messages.error(request, problem.detail)

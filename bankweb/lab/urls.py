@@ -29,5 +29,5 @@ urlpatterns = [
     path("lab/<int:verdict>/cancel/", open_to_operators(pages.cancel), name="verdict-cancel"),
     # The first of these repeats a whole run. The second repeats one seed of a simulation.
     path("lab/<int:verdict>/again/", open_to_operators(pages.repeat), name="verdict-repeat"),
-    path("lab/<int:verdict>/seeds/<int:seed>/", open_to_operators(pages.repeat_seed), name="verdict-again"),
+    path("lab/<int:verdict>/seeds/<int:seed>/", open_to_operators(pages.repeat), name="verdict-again"),
 ]

@@ -6,6 +6,7 @@ import re
 from typing import Any, Final
 from urllib.parse import urlencode
 
+from django.conf import settings
 from django.contrib import messages
 from django.db import Error as DatabaseError
 from django.db.models import Q
@@ -125,7 +126,7 @@ async def render_transactions(
     """Render the Transactions page. Unless ``context`` has search results, it lists the newest ones."""
     if "found" not in context:
         context = await _list_context(FilterForm({}), "", keys.owner_of(request)) | context
-    defaults = {"bulk_form": BulkForm(), "kept_max": history.kept_max()}
+    defaults = {"bulk_form": BulkForm()}
     ended = await bulks.newest(~UNFINISHED & Q(size__gt=0), BULKS_LISTED)
     listed = {
         "unfinished_bulks": await bulks.newest(UNFINISHED, UNFINISHED_LISTED),
@@ -265,9 +266,10 @@ async def transaction(request: HttpRequest, tx_id: str) -> HttpResponse:
             recording_url = reverse("recording", args=[recording_id])
             return redirect(f"{recording_url}?{urlencode({'tx': tx_id})}#steps")
         raise Http404(
-            f"No transaction {tx_id[:80]} is known here. The site keeps the last {history.kept_max():,}"
-            " transfers that were sent through its forms and its REST interface. Those of scenarios,"
-            " test sets and benchmarks are in the recordings, unless they are too old."
+            f"No transaction {tx_id[:80]} is known here. The site keeps the last"
+            f" {settings.KEPT_TRANSACTIONS_MAX:,} transfers that were sent through its forms and its REST"
+            " interface. Those of scenarios, test sets and benchmarks are in the recordings, unless they"
+            " are too old."
         )
     if request.GET.get("part") == "clip":
         try:

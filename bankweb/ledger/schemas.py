@@ -6,7 +6,6 @@ from msgspec import UNSET, Meta, UnsetType, field
 
 from bankweb.ledger import reasons
 from bankweb.rest.bodies import (
-    OPTIONAL_BODY,
     Ballot,
     Body,
     Document,
@@ -631,24 +630,3 @@ class KeptTransactionPage(Page[KeptTransaction]):
         ]
         | UnsetType
     ) = UNSET
-
-
-_INTERNAL_KEY: Final = "x-spec-enum-id"
-
-
-def finish(result: dict[str, Any], **_: Any) -> dict[str, Any]:
-    """Postprocessing for drf-spectacular: says which bodies are required."""
-    for operations in result["paths"].values():
-        for operation in operations.values():
-            if "requestBody" in operation:
-                operation["requestBody"]["required"] = not operation.pop(OPTIONAL_BODY, False)
-    document: dict[str, Any] = _without_internal_key(result)
-    return document
-
-
-def _without_internal_key(part: Any) -> Any:
-    if isinstance(part, list):
-        return [_without_internal_key(item) for item in part]
-    if not isinstance(part, dict):
-        return part
-    return {name: _without_internal_key(value) for name, value in part.items() if name != _INTERNAL_KEY}

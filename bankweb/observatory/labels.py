@@ -114,12 +114,8 @@ def _update_label(path: Path, **fields: Any) -> None:
     """Set some fields of a label; the others keep their values on the disk."""
     with _write_lock:
         path.stat()  # raises if the recording is gone, so that no orphaned label is written
-        _write(path, msgspec.structs.replace(read(path), **fields))
-
-
-def _write(path: Path, label: Label) -> None:
-    with replacing(file_of(path), file_of(path).with_suffix(".part")) as draft:
-        draft.write_bytes(msgspec.json.encode(label))
+        with replacing(file_of(path), file_of(path).with_suffix(".part")) as draft:
+            draft.write_bytes(msgspec.json.encode(msgspec.structs.replace(read(path), **fields)))
 
 
 def name_of(label: Label, header: dict[str, Any]) -> str:

@@ -4,6 +4,10 @@ import shutil
 import tempfile
 from pathlib import Path
 
+from bankweb.observatory import labels
+from bankweb.observatory.recording_pages import cluster_rows, context_from_description
+from bankweb.observatory.recording_summaries import read_summary
+from bankweb.observatory.saved_page import saved_page
 from consensus.trace.reader import Recording
 from consensus.trace.recorder import SEGMENT_SUFFIX
 
@@ -15,12 +19,6 @@ def write_page(recording: Path, page: Path) -> None:
         OSError: a file cannot be read or written.
         TraceError: the recording cannot be read.
     """
-    # These modules are imported here because importing them loads the Django apps.
-    from bankweb.observatory import labels
-    from bankweb.observatory.recording_pages import cluster_rows, context_from_description
-    from bankweb.observatory.recording_summaries import read_summary
-    from bankweb.observatory.saved_page import saved_page
-
     # Work on a copy, because reading a recording creates an index file next to it.
     with tempfile.TemporaryDirectory(prefix="paxos-bank-page-") as folder:
         copy_path = Path(folder) / f"{page.stem}{SEGMENT_SUFFIX}"

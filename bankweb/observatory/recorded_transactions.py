@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from cachetools import LRUCache
+from msgspec import convert
 from msgspec.structs import asdict
 
 from bankweb.observatory import schemas
@@ -59,23 +60,7 @@ def has_transaction(path: Path, tx: str) -> bool:
 
 
 def transaction_summary(row: transactions.Row) -> schemas.RecordedTransaction:
-    fields = row.json_fields
-    return schemas.RecordedTransaction(
-        id=fields["id"],
-        ts=fields["ts"],
-        q=fields["q"],
-        outcome=fields["outcome"],
-        why=fields["why"],
-        sender=fields["from"],
-        receiver=fields["to"],
-        amt=fields["amt"],
-        parties=len(row.accounts),
-        bulk=fields["bulk"],
-        ms=fields["ms"],
-        kept=fields["kept"],
-        ambient=fields["ambient"],
-        clusters=row.clusters,
-    )
+    return convert(row.to_json(), schemas.RecordedTransaction)
 
 
 def transaction_steps(path: Path, tx: str) -> schemas.RecordedSteps | None:

@@ -238,7 +238,12 @@ async def _claim_and_reset(actor: str, scenario: str, forget_keys: ForgetKeys | 
         incarnation = next_number(answers.values(), above=connections().incarnation)
 
         async def begin() -> None:
-            await _confirm_reset(partial(sealing.begin, answers, incarnation))
+            try:
+                await sealing.begin(answers, incarnation)
+            except NoQuorumError as error:
+                raise Problem("unavailable", str(error)) from None
+            except UnconfirmedError as error:
+                raise Problem("unconfirmed", f"the reset is not complete: {error}") from None
             for node in sealing.nodes:
                 connections().nodes[node].status |= {"incarnation": incarnation}
             if forget_keys is not None:
@@ -288,15 +293,6 @@ async def _sealing() -> AsyncIterator[Sealing]:
             yield Sealing(topology(), call, RESET_TITLE)
     except OperatorError as error:
         raise Problem("conflict", str(error)) from None
-
-
-async def _confirm_reset(begin: Callable[[], Awaitable[None]]) -> None:
-    try:
-        await begin()
-    except NoQuorumError as error:
-        raise Problem("unavailable", str(error)) from None
-    except UnconfirmedError as error:
-        raise Problem("unconfirmed", f"the reset is not complete: {error}") from None
 
 
 class SealsLeftBehind(Listener):

@@ -5,6 +5,8 @@
 """
 
 import asyncio
+from collections import Counter
+from functools import partial
 from typing import Any
 
 from django.http import HttpRequest
@@ -15,7 +17,7 @@ from bankweb.orchestration import actions, faults, processes, schemas
 from bankweb.orchestration.bank import no_node, topology
 from bankweb.orchestration.experiments import experiments
 from bankweb.orchestration.forms import directions
-from bankweb.orchestration.node_connections import connections
+from bankweb.orchestration.node_connections import CALL_DEADLINE_S, connections
 from bankweb.orchestration.nodes import best_node, cluster_row, state_of
 from bankweb.rest.bodies import read_body
 from bankweb.rest.problems import Problem, invalid
@@ -69,20 +71,14 @@ class Performance(BankView):
         """Latencies at the leaders, from a request's arrival to its reply, and the counters of all nodes."""
         await processes.refresh()
         queried_nodes = [node for node in connections().connected() if state_of(node) != "paused"]
-        counters_per_node = await asyncio.gather(*(_fetch_counters(node) for node in queried_nodes))
-        counter_totals: dict[str, float] = {}
-        for node_counters in counters_per_node:
-            for name, value in (node_counters or {}).items():
-                counter_totals[name] = counter_totals.get(name, 0) + value
+        ask = partial(connections().ask, name="counters", deadline_s=CALL_DEADLINE_S)
+        replies = dict(zip(queried_nodes, await asyncio.gather(*map(ask, queried_nodes)), strict=True))
+        totals: Counter[str] = Counter()
+        for counters in filter(None, replies.values()):
+            totals.update({name: value for name, value in counters.items() if isinstance(value, int | float)})
         clusters = await asyncio.gather(*(_cluster_latency(cluster) for cluster in topology().clusters))
-        silent_nodes = [
-            node
-            for node, node_counters in zip(queried_nodes, counters_per_node, strict=True)
-            if node_counters is None
-        ]
-        skipped_nodes = set(topology().nodes) - set(queried_nodes)
-        unreachable_nodes = sorted(skipped_nodes | set(silent_nodes))
-        return schemas.Performance(clusters=clusters, counters=counter_totals, unreachable=unreachable_nodes)
+        unreachable = [node for node in sorted(topology().nodes) if replies.get(node) is None]
+        return schemas.Performance(clusters=clusters, counters=dict(totals), unreachable=unreachable)
 
 
 class PerformanceReset(BankView):
@@ -90,14 +86,6 @@ class PerformanceReset(BankView):
     async def post(self, request: HttpRequest) -> schemas.Done:
         """Resets the counters of every connected node."""
         return schemas.Done(result=await actions.reset_counters(actor_of(request)))
-
-
-async def _fetch_counters(node: int) -> dict[str, float] | None:
-    try:
-        body = await connections().call(node, "counters")
-    except Problem:
-        return None
-    return {name: value for name, value in body.items() if isinstance(value, int | float)}
 
 
 async def _cluster_latency(cluster: Cluster) -> dict[str, Any]:

@@ -1,7 +1,7 @@
 """REST endpoints for the liveness and readiness checks, and for Prometheus metrics."""
 
 import logging
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cache
 from pathlib import Path
 
@@ -31,6 +31,11 @@ from consensus.protocol.messages.node_status import FIGURES, health_of, votes
 _log = logging.getLogger(__name__)
 
 _GAUGE_FIELDS = (*(figure.name for figure in FIGURES if figure.is_gauge), "uptime_s")
+_STATE_GAUGES: dict[str, tuple[str, Callable[[schemas.Node], bool]]] = {
+    "up": ("1: the node takes part.", lambda row: row.state == "up"),
+    "leads": ("1: the node leads its cluster.", lambda row: row.role == "leader" and row.state == "up"),
+    "learns": ("1: the node is a learner, which does not vote.", lambda row: row.role == "learner"),
+}
 _HISTORY_GAUGES = {
     "filling": "1: the node still fetches history from its peers.",
     "missing_slots": "Slots that the node's history lacks.",
@@ -119,43 +124,27 @@ class _BankCollector(Collector):
 
     def collect(self) -> Iterator[Metric]:
         yield from self._further
-        row_by_node = {row.id: row for row in node_rows()}
-        up_gauge = GaugeMetricFamily("bank_node_up", "1: the node takes part.", labels=("node", "cluster"))
-        leader_gauge = GaugeMetricFamily(
-            "bank_node_leads", "1: the node leads its cluster.", labels=("node", "cluster")
-        )
-        learner_gauge = GaugeMetricFamily(
-            "bank_node_learns", "1: the node is a learner, which does not vote.", labels=("node", "cluster")
-        )
-        for row in row_by_node.values():
-            labels = _label_values(row)
-            learner_gauge.add_metric(labels, row.role == "learner")
-            up_gauge.add_metric(labels, row.state == "up")
-            leader_gauge.add_metric(labels, row.role == "leader" and row.state == "up")
-        yield up_gauge
-        yield leader_gauge
-        yield learner_gauge
+        rows = node_rows()
+        for name, (text, is_true) in _STATE_GAUGES.items():
+            yield _per_node(GaugeMetricFamily, f"node_{name}", text, [(row, is_true(row)) for row in rows])
         expiry_gauge = GaugeMetricFamily(
-            "bank_site_certificate_expiry_timestamp_seconds",
-            "When the site's certificate expires.",
-            labels=(),
+            "bank_site_certificate_expiry_timestamp_seconds", "When the site's certificate expires."
         )
         if settings.BANK_TLS:
             expiry_gauge.add_metric((), _certificate_expiry(settings.BANK_TLS))
         yield expiry_gauge
         for name in _GAUGE_FIELDS:
-            gauge = GaugeMetricFamily(f"bank_node_{name}", f"{name} of the node.", labels=("node", "cluster"))
-            for row in row_by_node.values():
-                gauge.add_metric(_label_values(row), getattr(row, name))
-            yield gauge
+            values = [(row, getattr(row, name)) for row in rows]
+            yield _per_node(GaugeMetricFamily, f"node_{name}", f"{name} of the node.", values)
         for name, text in _HISTORY_GAUGES.items():
-            gauge = GaugeMetricFamily(f"bank_node_history_{name}", text, labels=("node", "cluster"))
-            for row in row_by_node.values():
-                if row.history is not None:
-                    value = getattr(row.history, name)
-                    gauge.add_metric(_label_values(row), bool(value) if name == "trouble" else value)
-            yield gauge
-        yield from _counter_metrics(row_by_node)
+            values = [(row, getattr(row.history, name)) for row in rows if row.history is not None]
+            if name == "trouble":
+                values = [(row, bool(trouble)) for row, trouble in values]
+            yield _per_node(GaugeMetricFamily, f"node_history_{name}", text, values)
+        counters = [(row, connections().nodes[row.id].status.get("counters") or {}) for row in rows]
+        for name in sorted({name for _, its in counters for name in its}):
+            values = [(row, its[name]) for row, its in counters if isinstance(its.get(name), int | float)]
+            yield _per_node(CounterMetricFamily, name, f"{name} of the node.", values)
         yield CounterMetricFamily(
             "bank_site_bad_frames", "Frames of workers that were refused.", connections().bad_frames
         )
@@ -173,19 +162,13 @@ def _certificate_expiry(tls_folder: str) -> float:
     return certificates.expiry(Path(tls_folder)).timestamp()
 
 
-def _counter_metrics(row_by_node: dict[int, schemas.Node]) -> Iterator[Metric]:
-    counter_names = sorted(
-        {name for view in connections().nodes.values() for name in view.status.get("counters") or {}}
-    )
-    for name in counter_names:
-        base_name = name.removesuffix("_total")
-        counter = CounterMetricFamily(f"bank_{base_name}", f"{name} of the node.", labels=("node", "cluster"))
-        for node, view in connections().nodes.items():
-            value = (view.status.get("counters") or {}).get(name)
-            if isinstance(value, int | float):
-                counter.add_metric(_label_values(row_by_node[node]), value)
-        yield counter
-
-
-def _label_values(row: schemas.Node) -> tuple[str, str]:
-    return str(row.id), str(row.cluster)
+def _per_node(
+    kind: type[GaugeMetricFamily | CounterMetricFamily],
+    name: str,
+    text: str,
+    values: Iterable[tuple[schemas.Node, float]],
+) -> Metric:
+    family = kind(f"bank_{name}", text, labels=("node", "cluster"))
+    for row, value in values:
+        family.add_metric((str(row.id), str(row.cluster)), value)
+    return family

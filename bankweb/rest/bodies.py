@@ -24,11 +24,6 @@ type IsoTime = Annotated[str, Meta(extra_json_schema={"format": "date-time"})]
 type Ballot = Annotated[list[int], Meta(min_length=2, max_length=2, extra_json_schema={"example": [1, 1]})]
 """A Paxos ballot: ``[round, node]``."""
 
-OPTIONAL_BODY: Final = "x-optional-body"
-"""A temporary mark on an OpenAPI operation whose body is optional.
-
-``ledger.schemas.finish`` replaces it with ``required: false``.
-"""
 BY_NAME: Final[dict[str, type[Body]]] = {}
 """All structs by name; the OpenAPI document uses the same names."""
 

@@ -122,6 +122,6 @@ def read_query(request: HttpRequest, *params: Param) -> dict[str, Any]:
     return values
 
 
-def require_empty_body(request: HttpRequest, data: bytes) -> None:
+def require_empty_body(data: bytes) -> None:
     if data.strip() not in (b"", b"{}"):
         raise Problem("invalid", "body: this address takes none", "body")

@@ -9,7 +9,7 @@ from drf_spectacular.extensions import OpenApiSerializerExtension
 from drf_spectacular.openapi import AutoSchema
 from drf_spectacular.utils import OpenApiParameter, OpenApiResponse, extend_schema
 
-from bankweb.rest.bodies import BY_NAME, OPTIONAL_BODY, Answer, Body, OneOf
+from bankweb.rest.bodies import BY_NAME, Answer, Body, OneOf
 from bankweb.rest.fields import Param
 from bankweb.rest.problems import CONTENT_TYPE, KINDS, ProblemDocument
 
@@ -18,6 +18,7 @@ type Direction = Literal["request", "response"]
 
 # Statuses that every endpoint can return: a malformed query or header, no token, no permission.
 _COMMON_ERRORS: Final = (400, 401, 403)
+_OPTIONAL_BODY: Final = "x-optional-body"
 
 
 class BankSchema(AutoSchema):
@@ -130,7 +131,7 @@ def documented[View: Callable[..., Any]](
             request=body,
             responses=responses,
             parameters=parameters,
-            extensions={OPTIONAL_BODY: True} if is_body_optional else None,
+            extensions={_OPTIONAL_BODY: True} if is_body_optional else None,
         )
         vars(handler)["has_query"] = any(isinstance(param, Param) for param in params)
         vars(handler)["has_body"] = body is not None
@@ -138,3 +139,12 @@ def documented[View: Callable[..., Any]](
         return described
 
     return decorate
+
+
+def mark_required_bodies(result: dict[str, Any], **_: Any) -> dict[str, Any]:
+    """Postprocessing for drf-spectacular: a body is required unless :func:`documented` says otherwise."""
+    for operations in result["paths"].values():
+        for operation in operations.values():
+            if "requestBody" in operation:
+                operation["requestBody"]["required"] = not operation.pop(_OPTIONAL_BODY, False)
+    return result

@@ -53,7 +53,7 @@ class BankView(APIView):
             if not getattr(handler, "has_query", True):
                 read_query(request)
             if request.method not in ("GET", "HEAD") and not getattr(handler, "has_body", True):
-                require_empty_body(request, read_bytes(request))
+                require_empty_body(read_bytes(request))
             response = _encoded(await handler(request, *args, **kwargs))
         except Exception as error:
             response = to_response(from_exception(error), request)

@@ -265,7 +265,7 @@ SPECTACULAR_SETTINGS = {
     ),
     "VERSION": "1",
     "SERVERS": [{"url": BANK_PREFIX}] if BANK_PREFIX else [],
-    "POSTPROCESSING_HOOKS": ["bankweb.ledger.schemas.finish"],
+    "POSTPROCESSING_HOOKS": ["bankweb.rest.schema.mark_required_bodies"],
     "TAGS": [
         {"name": name, "description": description, "x-chapter": chapter}
         for chapter, subjects in {

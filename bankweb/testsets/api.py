@@ -17,8 +17,7 @@ from bankweb.rest.views import BankView
 from bankweb.testsets import files, schemas
 from bankweb.testsets.files import Sizes
 from bankweb.testsets.run import Run
-from bankweb.testsets.runs import FUNCTIONS, runs
-from consensus.files.kinds import from_base64
+from bankweb.testsets.runs import FUNCTIONS, Action, runs
 
 FUNCTION_PARAM = Param("function", "str", "What to print.", "performance", choices=FUNCTIONS)
 ARGUMENT_PARAM = Param(
@@ -54,10 +53,7 @@ async def _add_run(body: schemas.TestsetFile) -> Run:
         built_in_file, data = files.read_shipped(body.file)
         sizes, name = built_in_file.sizes, built_in_file.name
     elif isinstance(body.content, str) and body.file is UNSET:
-        try:
-            data = from_base64(body.content) or body.content.encode()
-        except UnicodeEncodeError:
-            raise invalid("content", "cannot be encoded as UTF-8") from None
+        data = files.bytes_of(body.content)
         sizes, name = Sizes(), body.name[:200] or "content"
     else:
         raise invalid("file", "give either file or content")
@@ -73,36 +69,31 @@ class TestsetDetail(BankView):
         return Answer(await asyncio.to_thread(lambda: msgspec.json.encode(test_run.document())))
 
 
+async def _act(request: HttpRequest, number: int, action: Action) -> schemas.TestsetRun:
+    run = runs().get(number)
+    await runs().act(run, action, actor_of(request))
+    return run.summary()
+
+
 class TestsetNext(BankView):
     @documented("Run the next set", errors=(404, 409, 413, 503))
     async def post(self, request: HttpRequest, run: int) -> schemas.TestsetRun:
         """Starts the set and returns immediately. Poll the run until its state is `ready` or `failed`."""
-        test_run = runs().get(run)
-        runs().next(test_run)
-        await action_log.record(actor_of(request), "testset-next", {"run": run}, "begun")
-        return test_run.summary()
+        return await _act(request, run, "next")
 
 
 class TestsetAll(BankView):
     @documented("Run all remaining sets", errors=(404, 409, 413, 503))
     async def post(self, request: HttpRequest, run: int) -> schemas.TestsetRun:
         """Returns immediately. Poll the run until it has a `verdict`, or its state is `failed`."""
-        test_run = runs().get(run)
-        runs().next(test_run, whole=True)
-        await action_log.record(actor_of(request), "testset-all", {"run": run}, "begun")
-        return test_run.summary()
+        return await _act(request, run, "all")
 
 
 class TestsetSkip(BankView):
     @documented("Skip the next set", errors=(404, 409, 413, 503))
     async def post(self, request: HttpRequest, run: int) -> schemas.TestsetRun:
         """Advances to the following set without running this one."""
-        test_run = runs().get(run)
-        skipped_set_number = runs().skip(test_run)
-        await action_log.record(
-            actor_of(request), "testset-skip", {"run": run, "set": skipped_set_number}, "ok"
-        )
-        return test_run.summary()
+        return await _act(request, run, "skip")
 
 
 class TestsetStop(BankView):
@@ -112,10 +103,7 @@ class TestsetStop(BankView):
 
         Returns once the bank is stopped. Calling `next` then runs the stopped set again.
         """
-        test_run = runs().get(run)
-        await runs().stop(test_run)
-        await action_log.record(actor_of(request), "testset-stop", {"run": run}, "ok")
-        return test_run.summary()
+        return await _act(request, run, "stop")
 
 
 class TestsetReshard(BankView):
@@ -125,20 +113,14 @@ class TestsetReshard(BankView):
 
         Once this has finished, the run's field `resharded` lists the moved accounts.
         """
-        test_run = runs().get(run)
-        runs().reshard(test_run)
-        await action_log.record(actor_of(request), "testset-reshard", {"run": run}, "begun")
-        return test_run.summary()
+        return await _act(request, run, "reshard")
 
 
 class TestsetRelease(BankView):
     @documented("Release the bank", errors=(404, 409, 413, 503))
     async def post(self, request: HttpRequest, run: int) -> schemas.TestsetRun:
         """A private bank is stopped. The live bank is released, and its faults are healed."""
-        test_run = runs().get(run)
-        await runs().release(test_run)
-        await action_log.record(actor_of(request), "testset-release", {"run": run}, "ok")
-        return test_run.summary()
+        return await _act(request, run, "release")
 
 
 class TestsetPrint(BankView):

@@ -9,7 +9,7 @@ import os
 import tempfile
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Final, Protocol
+from typing import Final, Protocol
 
 import msgspec
 from django.conf import settings
@@ -122,7 +122,6 @@ async def open_live_bank(topology: Topology) -> LiveBank:
     Raises:
         OperatorError: a fault could not be healed.
     """
-    exit_stack: Any
     try:
         await actions.heal(ACTOR)
     except Problem as problem:

@@ -11,14 +11,13 @@ from typing import Final
 import msgspec
 from django.conf import settings
 
-from bankweb.orchestration.bank import topology
 from bankweb.rest.problems import Extra, invalid
 from consensus import child
 from consensus.course.testset.banks import BankSize, bank_for
 from consensus.course.testset.errors import FaultError
 from consensus.course.testset.frames import append_frame, decode
 from consensus.course.testset.parser import TestSet, parse
-from consensus.files.kinds import PACKED
+from consensus.files.kinds import PACKED, from_base64
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
 from consensus.protocol.topology_keys import TopologyError
@@ -70,10 +69,6 @@ class Sizes(msgspec.Struct, frozen=True):
         needed_size, note = bank_for(test_set, BankSize(self.clusters, self.nodes))
         adjusted_sizes = msgspec.structs.replace(self, clusters=needed_size.clusters, nodes=needed_size.nodes)
         return adjusted_sizes.topology(), note
-
-
-def live_bank_sizes() -> Sizes:
-    return Sizes.of(topology())
 
 
 class ShippedFile(msgspec.Struct, frozen=True):
@@ -137,6 +132,14 @@ def read_shipped(name: str) -> tuple[ShippedFile, bytes]:
         if file.name == name:
             return file, (_folder() / name).read_bytes()
     raise invalid("file", f"must be one of {', '.join(file.name for file in shipped())}")
+
+
+def bytes_of(content: str) -> bytes:
+    """The file in the field ``content`` of a REST request, which is text or a workbook in base64."""
+    try:
+        return from_base64(content) or content.encode()
+    except UnicodeEncodeError:
+        raise invalid("content", "cannot be encoded as UTF-8") from None
 
 
 async def read_sets(data: bytes) -> list[TestSet]:

@@ -6,9 +6,6 @@ it returns the updated HTML of the run instead.
 
 import asyncio
 import json
-from collections.abc import Callable
-from functools import partial
-from inspect import isawaitable
 from itertools import islice
 from typing import Any, Final
 
@@ -29,7 +26,7 @@ from bankweb.testsets import files, stills
 from bankweb.testsets.forms import PrintForm, UploadForm
 from bankweb.testsets.predictions import grade_guess, guess_of, questions
 from bankweb.testsets.run import FinishedSet, Run
-from bankweb.testsets.runs import runs
+from bankweb.testsets.runs import Action, runs
 from bankweb.testsets.words import Outline, demand, in_words, moments_of, outline, story, tally
 from consensus.course.report.reasons import Reasons, explain
 from consensus.course.testset.agreement import Requirement, requirements
@@ -69,7 +66,7 @@ async def testsets(request: HttpRequest, report: dict[str, Any]) -> HttpResponse
         if run is not None:
             await action_log.record(actor_of(request), "testset", {"run": run.id, "name": run.name}, "ok")
             if "whole" in request.POST:
-                return await all_sets(request, run.id)
+                return await act(request, run.id, "all")
             return redirect("testset", run.id)
     if request.method != "POST":
         status = 200
@@ -119,62 +116,22 @@ async def testset(request: HttpRequest, run: int) -> HttpResponse:
 
 
 @require_POST
-async def next_set(request: HttpRequest, run: int) -> HttpResponse:
-    """``/testsets/<run>/next/``: start the next set.
+async def act(request: HttpRequest, run: int, action: Action) -> HttpResponse:
+    """``/testsets/<run>/<action>/``: the buttons of a run.
 
-    The form may hold the visitor's prediction of the results (:func:`bankweb.testsets.predictions.guess_of`).
+    The form of ``next`` may hold the visitor's prediction (:func:`bankweb.testsets.predictions.guess_of`).
     """
-
-    def start_set_and_save_guess(test_run: Run) -> None:
-        upcoming_set = test_run.upcoming
-        runs().next(test_run)
-        if upcoming_set is not None:
+    test_run = _run_or_404(run)
+    try:
+        if action == "next" and not test_run.busy and (upcoming_set := test_run.upcoming):
             topology, _note = test_run.topology_for(upcoming_set)
             test_run.guess = guess_of(request.POST, upcoming_set, topology)
-
-    return await _change_and_answer(request, _run_or_404(run), "testset-next", start_set_and_save_guess)
-
-
-@require_POST
-async def all_sets(request: HttpRequest, run: int) -> HttpResponse:
-    return await _change_and_answer(
-        request, _run_or_404(run), "testset-all", partial(runs().next, whole=True)
-    )
-
-
-@require_POST
-async def skip_set(request: HttpRequest, run: int) -> HttpResponse:
-    return await _change_and_answer(request, _run_or_404(run), "testset-skip", runs().skip)
-
-
-@require_POST
-async def stop(request: HttpRequest, run: int) -> HttpResponse:
-    return await _change_and_answer(request, _run_or_404(run), "testset-stop", runs().stop)
-
-
-@require_POST
-async def reshard(request: HttpRequest, run: int) -> HttpResponse:
-    return await _change_and_answer(request, _run_or_404(run), "testset-reshard", runs().reshard)
-
-
-@require_POST
-async def release(request: HttpRequest, run: int) -> HttpResponse:
-    return await _change_and_answer(request, _run_or_404(run), "testset-release", runs().release)
-
-
-async def _change_and_answer(
-    request: HttpRequest, run: Run, action_name: str, change: Callable[[Run], Any]
-) -> HttpResponse:
-    try:
-        result = change(run)
-        if isawaitable(result):
-            await result
-        await action_log.record(actor_of(request), action_name, {"run": run.id}, "ok")
+        await runs().act(test_run, action, actor_of(request))
     except Problem as problem:
         messages.error(request, problem.detail)
     if request.headers.get("HX-Request"):
-        return await _render_run(request, run)
-    return redirect("testset", run.id)
+        return await _render_run(request, test_run)
+    return redirect("testset", run)
 
 
 @require_safe

@@ -55,7 +55,6 @@ class Run:
         sizes: the sizes that the user chose for the bank.
         topology: the actual topology of the bank. It differs from ``sizes`` if a set does not fit them.
         command_count: the number of commands in the file.
-        next_index: index of the next set.
         commands_finished: the number of finished commands in the running set.
         is_whole: whether the sets were last started all together, and not one by one.
         on_show: whether the run uses the live bank instead of a temporary one.
@@ -85,7 +84,6 @@ class Run:
         self.created = datetime.datetime.now(datetime.UTC)
         self.state: State = "ready"
         self.error = ""
-        self.next_index = 0
         self.commands_finished = 0
         self.is_whole = False
         self.resharded = ""
@@ -93,6 +91,10 @@ class Run:
         self.guess: Guess | None = None
         self.html_by_index: dict[int, SafeString] = {}
         self.bank: BankHandle | None = None
+
+    @property
+    def next_index(self) -> int:
+        return len(self.finished_sets)
 
     @property
     def busy(self) -> bool:
@@ -203,5 +205,4 @@ class Run:
             FinishedSet(test_set, result.report, bank_of(result), result.guess, result.deviations)
             for test_set, result in zip(sets, ended, strict=False)
         ]
-        run.next_index = len(run.finished_sets)
         return run

@@ -13,15 +13,16 @@ import io
 import logging
 from collections.abc import Awaitable, Callable
 from functools import cache, partial
-from typing import Final
+from typing import Final, Literal, assert_never
 
+from bankweb.identity import action_log
 from bankweb.orchestration.bank import topology as live_topology
 from bankweb.orchestration.experiments import experiments
-from bankweb.rest.problems import Problem
+from bankweb.rest.problems import Problem, invalid
 from bankweb.runs.jobs import Jobs
 from bankweb.testsets import stored_runs
 from bankweb.testsets.banks import BankHandle, open_bank, open_live_bank
-from bankweb.testsets.files import Sizes, live_bank_sizes, read_sets
+from bankweb.testsets.files import Sizes, read_sets
 from bankweb.testsets.run import FinishedSet, Run
 from consensus.client.errors import ClientError, OperatorError
 from consensus.course.testset.agreement import deviations
@@ -55,6 +56,8 @@ FUNCTIONS: Final = ("printbalance", "printdb", "printview", "printlog", "perform
 _EXPECTED_ERRORS: Final = (
     StartError, FolderError, PortBusyError, OperatorError, ClientError, TimeoutError, OSError,
 )  # fmt: skip
+
+type Action = Literal["next", "all", "skip", "stop", "reshard", "release"]
 
 bank_factory: Callable[[Topology], Awaitable[BankHandle]] = open_bank
 live_bank_factory: Callable[[Topology], Awaitable[BankHandle]] = open_live_bank
@@ -115,7 +118,7 @@ class Runs:
         if on_show and (gone := live_topology().why_first_are_gone()):
             raise Problem("conflict", f"a test set cannot run on the live bank: {gone}")
         if on_show:
-            sizes = live_bank_sizes()
+            sizes = Sizes.of(live_topology())
         topology = live_topology() if on_show else sizes.topology()
         async with self._parse_semaphore:
             sets = await read_sets(data)
@@ -146,7 +149,31 @@ class Runs:
             del self._runs[oldest_unused.id]
             self._write_in_background(partial(stored_runs.forget, oldest_unused.id))
 
-    def next(self, run: Run, *, whole: bool = False) -> None:
+    async def act(self, run: Run, action: Action, actor: str) -> None:
+        """Do what a user has asked for on a page or over REST, and log it."""
+        logged = {"run": run.id}
+        match action:
+            case "next" | "all":
+                self._next(run, whole=action == "all")
+            case "skip":
+                test_set = self._require_next_set(run)
+                self._finish_set(run, FinishedSet(test_set, None, run.topology))
+                logged["set"] = test_set.number
+            case "stop":
+                await self._stop(run)
+            case "reshard":
+                bank = self._require_bank(run)
+                run.state, run.error, run.resharded = "resharding", "", ""
+                self._sets.start(self._reshard(run, bank), key=run.id, on_failure=partial(self._fail, run))
+            case "release":
+                if run.busy:
+                    raise Problem("conflict", "a set of this run is in progress")
+                await self._stop_bank(run)
+            case _:
+                assert_never(action)
+        await action_log.record(actor, f"testset-{action}", logged, "ok")
+
+    def _next(self, run: Run, *, whole: bool) -> None:
         """Run the next set in the background, or with ``whole`` all the rest. A bank is started if needed."""
         self._require_next_set(run)
         busy_run = next((other_run for other_run in self._runs.values() if other_run.busy), None)
@@ -159,17 +186,12 @@ class Runs:
         run.commands_finished, run.is_whole = 0, whole
         self._sets.start(self._run_sets(run), key=run.id, on_failure=partial(self._fail_set, run))
 
-    def skip(self, run: Run) -> int:
-        test_set = self._require_next_set(run)
-        self._finish_set(run, FinishedSet(test_set, None, run.topology))
-        return test_set.number
-
     def _finish_set(self, run: Run, finished: FinishedSet) -> None:
         run.finished_sets.append(finished)
-        run.next_index, run.guess, run.commands_finished = run.next_index + 1, None, 0
+        run.guess, run.commands_finished = None, 0
         self._write_in_background(partial(stored_runs.store_result, run.id, finished.to_stored()))
 
-    async def stop(self, run: Run) -> None:
+    async def _stop(self, run: Run) -> None:
         """Stop the running set or PrintReshard, and release the bank. The stopped set can be run again."""
         if not run.busy or run.state == "stopping":
             raise Problem("conflict", "this run has nothing to stop")
@@ -181,26 +203,13 @@ class Runs:
         await self._stop_bank(run)
         run.state, run.commands_finished = "ready", 0
 
-    async def release(self, run: Run) -> None:
-        if run.busy:
-            raise Problem("conflict", "a set of this run is in progress")
-        await self._stop_bank(run)
-
     async def print(self, run: Run, function: str, argument: str = "") -> str:
         """The output of one of :data:`FUNCTIONS` for the run's bank after its last set."""
         bank = self._require_bank(run)
-        if function not in FUNCTIONS:
-            raise Problem("invalid", f"function: must be one of {', '.join(FUNCTIONS)}", "function")
         succeeded, text = await self._run_shell_command(run, bank, f"{function} {argument}".strip())
         if not succeeded:
-            raise Problem("invalid", f"argument: {text.removeprefix('error: ')}", "argument")
+            raise invalid("argument", text.removeprefix("error: "))
         return text
-
-    def reshard(self, run: Run) -> None:
-        """Start PrintReshard, which moves accounts between clusters based on the last set's transfers."""
-        bank = self._require_bank(run)
-        run.state, run.error, run.resharded = "resharding", "", ""
-        self._sets.start(self._reshard(run, bank), key=run.id, on_failure=partial(self._fail, run))
 
     async def _reshard(self, run: Run, bank: BankHandle) -> None:
         succeeded, text = await self._run_shell_command(run, bank, "printreshard")

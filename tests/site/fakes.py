@@ -396,7 +396,7 @@ class FakeBank:
         for row, (sender, receiver, amount) in enumerate(zip(*columns, strict=True)):
             if progress.codes[row] == NOT_RUN and not reason:
                 flight = Flight(self.new_tx_id(mark=KEYED_MARK), self.cluster_of(sender), sender, [row])
-                if failure := await self.dispatcher.bulks.hindrance(flight.id.session, sender, 1.0):
+                if failure := await self.dispatcher.bulks.hindrance(flight.id.session, sender, 0.5):
                     reason = failure[0]
                     break
                 await save(encode_progress(progress._replace(flights=[flight])))

@@ -118,7 +118,8 @@ async def test_a_cluster_that_was_silent_at_first_stops_a_bulk_before_its_flight
     await gateway().client()
     bank.closed = {1, 2}
     assert await lost_keys.refusal_of_files() is None
-    assert (await lost_keys.hindrance(bank.session, 1, 0.01))[0] == "unavailable"
+    balances, stopped = dict(bank.balances), (await pay(site, "bulk/", "late")).json
+    assert (stopped["reason"], bank.balances) == ("unavailable", balances)
     bank.closed = set()
     assert (await lost_keys.hindrance(bank.session, 1, 10))[0] == "keys_lost"
 

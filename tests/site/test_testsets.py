@@ -162,7 +162,7 @@ async def test_set_stops_even_if_the_stop_request_is_cancelled(site: Site, bench
     bench.gate = asyncio.Event()
     await site.post(f"/api/testsets/{run_id}/next/")
     await until(lambda: bool(bench.opened))
-    stop_task = asyncio.create_task(runs().stop(runs().get(run_id)))
+    stop_task = asyncio.create_task(runs().act(runs().get(run_id), "stop", ""))
     await asyncio.sleep(0)
     stop_task.cancel()
     assert (await wait_until_idle(site, run_id))["state"] == "ready"

@@ -4,7 +4,6 @@ import datetime
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
-from django.conf import settings
 from django.urls import reverse
 
 from bankweb.ledger import undone
@@ -39,10 +38,6 @@ class Page(NamedTuple):
     rows: list[KeptTransaction]
     next: str
     entries: Sequence[Entry] = ()
-
-
-def kept_max() -> int:
-    return int(settings.KEPT_TRANSACTIONS_MAX)
 
 
 async def find(tx: str) -> KeptTransaction | None:

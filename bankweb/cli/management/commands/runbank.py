@@ -66,8 +66,6 @@ class Command(LightCommand):
         except (topology_file.TopologyError, FolderError, ports.PortBusyError, StartError) as error:
             self.stderr.write(f"{self.name}: {error}")
             sys.exit(2)
-        finally:
-            _drop_unwritten_output()
 
     def _report(self, text: str) -> None:
         """Print a line. A failed write, such as to a closed pipe, does not stop the bank."""
@@ -172,16 +170,6 @@ class Command(LightCommand):
                 browser.open_privately(url, folder.path / BROWSER_PAGE)
             except OSError as error:
                 self._report(f"warning: the browser could not be opened: {error}")
-
-
-def _drop_unwritten_output() -> None:
-    """Discard unwritten output, since Python would try to write it again at exit and fail."""
-    try:
-        sys.stdout.flush()
-    except OSError:
-        devnull_fd = os.open(os.devnull, os.O_WRONLY)
-        os.dup2(devnull_fd, sys.stdout.fileno())
-        os.close(devnull_fd)
 
 
 def _require_usable_site_port(host: str, port: int, topology: Topology) -> None:

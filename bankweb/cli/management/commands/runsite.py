@@ -170,10 +170,5 @@ def _check_encoding() -> None:
 def _tls_endpoint(tls_folder: Path, host: str, port: int) -> str:
     from twisted.internet.endpoints import quoteStringArgument
 
-    parameters = {
-        "privateKey": str(tls_folder / KEY_FILE),
-        "certKey": str(tls_folder / CERTIFICATE_FILE),
-        "interface": host,
-    }
-    assignments = [f"{name}={quoteStringArgument(value)}" for name, value in parameters.items()]
-    return ":".join([f"ssl:{port}", *assignments])
+    key, certificate = (quoteStringArgument(str(tls_folder / name)) for name in (KEY_FILE, CERTIFICATE_FILE))
+    return f"ssl:{port}:privateKey={key}:certKey={certificate}:interface={quoteStringArgument(host)}"
