@@ -4,7 +4,6 @@ The tests cover files to replay, invalid parameters, other engines, and runs lef
 process. A run uses either a temporary bank (``"private"``) or the site's live bank (``"shown"``).
 """
 
-import asyncio
 import datetime
 import html
 import json
@@ -95,22 +94,20 @@ async def test_run_is_not_reported_as_done_before_its_result_is_stored(
     from bankweb.benchmarks.models import records
 
     statuses_during_write: list[tuple[str, int]] = []
-    original_update = records._update
+    original_write = records.write
 
-    def query_then_update(changes: list[Any]) -> list[None]:
+    async def query_then_write(row: Any, **values: Any) -> None:
         """Query the run just before its result is written to the database."""
-        if any("result" in values for _, values in changes):
-            future = asyncio.run_coroutine_threadsafe(fetch_statuses(), loop)
-            statuses_during_write.append(future.result(20))
-        return original_update(changes)
+        if "result" in values:
+            statuses_during_write.append(await fetch_statuses())
+        await original_write(row, **values)
 
     async def fetch_statuses() -> tuple[str, int]:
         """The status of the run, and the HTTP status of the download of its results."""
         run_response = await site.get(f"/api/benchmarks/{run_id}/")
         return run_response.json["status"], (await site.get(f"/api/benchmarks/{run_id}/results.csv")).status
 
-    loop = asyncio.get_running_loop()
-    monkeypatch.setattr(records, "_update", query_then_update)
+    monkeypatch.setattr(records, "write", query_then_write)
     response = await site.post("/api/benchmarks/", {"transactions": 10})
     run_id = response.json["id"]
     assert (await wait_for_run(site, run_id))["status"] == "done"
