@@ -10,7 +10,7 @@ from typing import NoReturn
 import pytest
 
 ROOT = Path(__file__).resolve().parents[1]
-NO_NODEJS = "Node.js is missing: install version 20 or later from https://nodejs.org, then run make test"
+NO_NODEJS = "Node.js is missing: install version 26 or later from https://nodejs.org, then run make test"
 NO_BROWSER = (
     "Chromium is missing: install it or Chrome, set CHROMIUM to its path, "
     "or run .venv/bin/playwright install chromium-headless-shell"

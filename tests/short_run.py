@@ -7,15 +7,47 @@ from collections.abc import Iterable
 
 SLOW_MARKS = frozenset({"long", "process", "browser"})
 
-INCLUDED = (
-    # The core
+FAST = (
+    # Everything about the replicas
+    "compatibility/",
+    "core/",
+    "net/",
+    "storage/",
+    "test_codec.py",
+    "test_wire_released.py",
+    "topology/",
+    "transcripts/",
+    # A sample of the rest
+    "benchmark/test_runner.py",
+    "client/test_eviction.py",
+    "client/test_reads.py",
+    "client/test_refused_tries.py",
+    "client/test_resolve.py",
+    "client/test_transactions.py",
+    "course/mark/test_marking.py",
+    "course/testset/test_runner.py",
+    "node/test_runtime.py",
+    "redistribution/test_fm.py",
+    "redistribution/test_nets.py",
+    "sandbox/test_lectures.py",
+    "sandbox/test_released_links.py",
+    "simulation/test_late_arrivals.py",
+    "supervisor/test_supervisor.py",
+    "test_doubts.py",
+    "test_payable.py",
+    "tooling/test_way_in.py",
+    "trace/test_fold.py",
+    "verification/",
+    "virtual/test_openings.py",
+)
+"""Tests that run unless they have a slow mark."""
+
+SLOW = (
+    # The core and the simulators
     "core/bank/test_stateful.py",
-    # The simulators
-    "simulation/test_seeds.py",
+    "simulation/test_seeds.py::test_invariants_hold_while_accounts_move",
     "virtual/test_seeds.py::test_the_answers_explain_the_bank",
     # The site over a fake bank
-    "site/test_accounts_api.py",
-    "site/test_gate.py",
     "site/test_keys_api.py",
     "site/test_live.py",
     "site/test_pages.py",
@@ -26,36 +58,19 @@ INCLUDED = (
     "process/test_kill.py::test_a_lost_disk_is_rebuilt",
     "process/test_kill.py::test_paused_leader_is_replaced",
     "process/test_migration.py::test_accounts_move_under_load",
-    "process/test_runbank.py::test_migrate_and_runserver",
     # The main ways through the pages
     "browser/test_first_visit.py::test_first_visit_covers",
     "browser/test_one_value.py::test_nothing_travels_until_play",
     "browser/test_transfer.py::test_form_shows",
 )
-"""Tests that run in any case."""
-
-EXCLUDED = (
-    "benchmark/test_epochs.py",
-    "course/judge/",
-    "sandbox/test_board.py",
-    "sandbox/test_exercises.py",
-    "sandbox/test_textbook.py",
-    "site/",
-    "trace/test_stage.py",
-    "virtual/test_export_positions.py",
-    "virtual/test_history_disks.py",
-    "virtual/test_history_periods.py",
-    "virtual/test_restores.py",
-)
-"""Tests that are left out although they have no slow mark, because they are slow in sum."""
+"""Tests that run even with a slow mark."""
 
 
 def is_short(test_id: str, marks: Iterable[str]) -> bool:
     name = test_id.removeprefix("tests/")
-    return name.startswith(INCLUDED) or (SLOW_MARKS.isdisjoint(marks) and not name.startswith(EXCLUDED))
+    return name.startswith(SLOW) or (name.startswith(FAST) and SLOW_MARKS.isdisjoint(marks))
 
 
 def may_have_short_tests(file: str) -> bool:
     name = file.removeprefix("tests/")
-    is_named = any(entry.startswith(name) or name.startswith(entry) for entry in INCLUDED)
-    return is_named or not name.startswith((*EXCLUDED, "browser/", "process/"))
+    return any(entry.startswith(name) or name.startswith(entry) for entry in (*FAST, *SLOW))

@@ -18,7 +18,7 @@ def write_program(path, text=""):
 
 
 def test_the_lists_of_the_short_run_name_tests_that_exist():
-    for entry in (*short_run.INCLUDED, *short_run.EXCLUDED):
+    for entry in (*short_run.FAST, *short_run.SLOW):
         path, _, function = entry.partition("[")[0].partition("::")
         file = ROOT / "tests" / path
         assert file.is_dir() or f"def {function}" in file.read_text(encoding="utf-8"), entry
