@@ -75,6 +75,7 @@ def test_a_page_repeats_a_failed_request_or_says_what_to_do(visit, name: str) ->
 
     page.route(DATA, fail_the_first)
     page.goto(path_of(visitor, name), wait_until="networkidle")
+    eventually(page, lambda: is_repeated_by_path, "the page has asked for something")
     eventually(page, lambda: all(is_repeated_by_path.values()) or says(page, ADVICE), is_repeated_by_path)
     forget_problems(visitor, "ERR_FAILED")
 

@@ -24,9 +24,9 @@ export async function start(shell) {
   pollSteps(root, new Steps(root, shell), async (reply) => (await isPlaying) || play(shell.store, stage, reply));
 }
 
-/** A clip need not wait for the steps. Resolves to whether it has the whole transfer. */
+/** A clip need not wait for the steps. Resolves to whether it has the whole transfer; if not, the steps are played. */
 async function playClip(stage, tx) {
-  const { beats, isOver } = await clipBeats(tx);
+  const { beats, isOver } = await clipBeats(tx).catch(() => ({ isOver: false }));
   if (isOver) stage.stage.play(beats);
   return isOver;
 }

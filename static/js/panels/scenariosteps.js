@@ -1,8 +1,7 @@
 /** The steps of a scenario in a recording. Each plays in beats on the page's stage. */
 
 import { attribute, find, findAll, show, text } from "../base/dom.js";
-import { jsonOf } from "../base/json.js";
-import { ask } from "../base/rest.js";
+import { fetchJson } from "../base/rest.js";
 import { stepAt, stepsOf } from "../feed/recordedstory.js";
 import { toast } from "../shell/toasts.js";
 
@@ -13,8 +12,13 @@ const MARKS_MAX = 500;
 export async function startStory(bankStage) {
   const root = find("[data-story-recorded]");
   if (!root) return;
-  const response = await ask(`${document.body.dataset.replay}events?kinds=mark&limit=${MARKS_MAX}`);
-  const steps = response.ok ? stepsOf((await jsonOf(response)).events) : [];
+  const steps = await fetchJson(`${document.body.dataset.replay}events?kinds=mark&limit=${MARKS_MAX}`).then(
+    ({ events }) => stepsOf(events),
+    ({ message }) => {
+      toast(`The steps of this recording cannot be read: ${message}.`, "bad");
+      return [];
+    },
+  );
   if (steps.length === 0) return;
   const { store, shell, stage } = bankStage;
   const current = () => stepAt(steps, store.timeline.clock);
