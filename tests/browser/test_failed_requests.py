@@ -115,6 +115,7 @@ def test_pay_without_a_session_says_that_nothing_was_paid(visit, tmp_path, has_n
     expect(page.get_by_text("did nothing and paid nothing")).to_be_visible()
     sign_in(visitor, page)
     expect(page.get_by_text("Nothing is paid yet")).to_be_visible()
+    forget_problems(visitor, "401")
 
 
 def test_an_upload_without_a_session_says_so(visit) -> None:
