@@ -26,6 +26,7 @@ from pathlib import Path
 from typing import Any, Final, cast
 from urllib.parse import unquote
 
+from autobahn.exception import Disconnected
 from daphne import cli, http_protocol, server
 from django.conf import settings
 from django.core.exceptions import RequestAborted
@@ -387,7 +388,10 @@ class Server(server.Server):
 
     async def handle_reply(self, protocol: Any, message: dict[str, Any]) -> None:
         """The ASGI ``send``. For a streamed response, it waits until the client can take more."""
-        await super().handle_reply(protocol, message)
+        try:
+            await super().handle_reply(protocol, message)
+        except Disconnected:  # a websocket's peer has begun to close, which its consumer learns next
+            return
         if message.get("more_body") and isinstance(protocol, BoundedRequest):
             await protocol.wait_until_writable()
 

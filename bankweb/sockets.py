@@ -9,7 +9,6 @@ from contextlib import suppress
 from functools import lru_cache
 from typing import Any, Final
 
-from autobahn.exception import Disconnected
 from channels.exceptions import StopConsumer
 from channels.generic.websocket import AsyncWebsocketConsumer
 
@@ -97,9 +96,7 @@ class Paced:
         async def paced_send(message: dict[str, Any]) -> None:
             if message["type"] == "websocket.send":
                 await outflow.writable.wait()
-            # Disconnected means that the peer has begun to close. The consumer gets the disconnect next.
-            with suppress(Disconnected):
-                await send(message)
+            await send(message)
 
         await self._application({**scope, WRITE_KEY: outflow.write}, receive, paced_send)
 

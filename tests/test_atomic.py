@@ -1,6 +1,7 @@
 """A file is replaced whole or not at all, and no draft stays."""
 
 import os
+import stat
 from pathlib import Path
 
 import pytest
@@ -34,3 +35,15 @@ def test_a_pipe_is_refused(tmp_path: Path) -> None:
     with pytest.raises(OSError, match="not a regular file"), replacing(pipe, tmp_path / "draft") as draft:
         draft.write_text("new")
     assert pipe.is_fifo()
+
+
+def test_a_device_is_refused(tmp_path: Path) -> None:
+    try:
+        os.mknod(device := tmp_path / "null", stat.S_IFCHR | 0o600, Path(os.devnull).stat().st_rdev)
+    except PermissionError:
+        pytest.skip("this user cannot make a device")
+    (link := tmp_path / "link").symlink_to(device)
+    for path in (device, link):
+        with pytest.raises(OSError, match="not a regular file"), replacing(path, tmp_path / "draft") as draft:
+            draft.write_text("new")
+    assert device.is_char_device() and sorted(tmp_path.iterdir()) == [link, device]

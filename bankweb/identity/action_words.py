@@ -40,7 +40,7 @@ _DEEDS: Final = {
     "redistribution-rollback": "began to take {moves} moves back",
     "saw-node-lost": "lost touch with node {node} on {host}",
     "saw-node-back": "saw node {node} come back",
-    "saw-node-replaced": "saw that node {node} was replaced, by its life {life}",
+    "saw-node-replaced": "saw that node {node} was replaced by a new one on {host}",
     "saw-cluster-added": "saw that cluster {cluster} was added",
     "saw-cluster-retired": "saw that cluster {cluster} was retired into cluster {into}",
     "saw-reset": "saw that the bank was reset",

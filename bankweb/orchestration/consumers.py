@@ -118,7 +118,7 @@ class WorkerConsumer(BusySocket):
         life = message.place.life if message.place is not None else 0
         node_view = connections().nodes[message.node]
         if life < node_view.life:
-            await self._refuse(CLOSE_BAD_HELLO, "the node was replaced: another process has its id now")
+            await self._refuse(CLOSE_BAD_HELLO, f"node {message.node} was replaced, and this is the old one")
             return False
         node_view.life = life
         # The site is not a node, so it has no node id and no cluster id.
@@ -140,8 +140,8 @@ class WorkerConsumer(BusySocket):
 
     async def _refuse(self, code: int, reason: str) -> None:
         connections().bad_frames += 1
-        node = self._connection.node if self._connection else "unknown"
-        _log.warning("control connection of node %s closed with %d: %s", node, code, reason)
+        peer = f"node {self._connection.node}" if self._connection else self.scope.get("client")
+        _log.warning("control connection of %s closed with %d: %s", peer, code, reason)
         self._is_open = False
         await self.close(code)
 

@@ -4,15 +4,13 @@ import asyncio
 import logging
 from typing import Any, Final
 
-from django.db import Error as DatabaseError
-
-from bankweb import store
 from bankweb.identity import action_log
 from bankweb.identity.action_words import deed_of
 from bankweb.identity.models import Action
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import Listener, connections
 from bankweb.tasks import start
+from consensus.protocol.topology import Topology
 from consensus.protocol.types import NodeId
 
 _log = logging.getLogger(__name__)
@@ -22,17 +20,17 @@ LOST_AFTER_S = 3.0
 """How long a node must stay away to count as lost. A site that stops is gone by then, and logs nothing."""
 RETRY_S: Final = 0.5
 
-type Fact = tuple[str, dict[str, Any]]
-
 
 class Happenings(Listener):
-    """Logs each lasting change once, also if it was made while the site was down."""
+    """Logs how the bank changes while the site runs. What the site finds at its start is no news."""
 
     def __init__(self) -> None:
-        self._lost: set[NodeId] = set()
-        self._present = (0, "")
-        """The highest incarnation that a node has reported, and the identity of its bank."""
-        self._lock = asyncio.Lock()
+        self._lost: dict[NodeId, int] = {}
+        """The life of each lost node."""
+        self._bank = ""
+        self._known: Topology | None = None
+        """The bank's topology, once the nodes have told it. The site's file may be stale, or have plans."""
+        self._incarnation = 0
 
     def on_disconnect(self, node: NodeId) -> None:
         start(self._log_if_lost(node))
@@ -40,60 +38,53 @@ class Happenings(Listener):
     async def _log_if_lost(self, node: NodeId) -> None:
         await asyncio.sleep(LOST_AFTER_S)
         if node in topology().nodes and node not in self._lost and not connections().is_up(node):
-            self._lost.add(node)
-            await _record("saw-node-lost", {"node": node, "host": topology().nodes[node].host})
+            self._lost[node] = connections().nodes[node].life
+            await _record("saw-node-lost", node=node, host=topology().nodes[node].host)
 
     def on_connect(self, node: NodeId) -> None:
-        if node in self._lost:
-            self._lost.remove(node)
-            start(_record("saw-node-back", {"node": node}))
-        if connections().nodes[node].life:
-            self.on_topology()
+        if self._lost.pop(node, None) == connections().nodes[node].life:
+            start(_record("saw-node-back", node=node))
 
     def on_report(self, node: NodeId, status: dict[str, Any], *_: object) -> None:
-        incarnation, bank = status.get("incarnation", 0), status.get("bank", "")
-        if bank and (incarnation > self._present[0] or bank != self._present[1]):
-            self._present = incarnation, bank
-            start(self._log_beginning(incarnation, bank))
-            self.on_topology()
+        if status.get("bank", "") not in ("", self._bank):
+            self._bank, self._known = status["bank"], None
+            start(self._look_at_bank())
+        elif self._known and status.get("incarnation", 0) > self._incarnation:
+            self._incarnation = status["incarnation"]
+            start(self._log_beginning(self._incarnation))
+
+    async def _look_at_bank(self) -> None:
+        await connections().follow_topology()
+        self._known, self._incarnation = topology(), max(1, connections().incarnation)
 
     def on_topology(self) -> None:
-        if bank := self._present[1]:
-            start(self._log_clusters(bank))
+        if self._known:
+            start(_log_changes(self._known, topology()))
+            self._known = topology()
 
-    async def _log_clusters(self, bank: str) -> None:
-        await connections().follow_topology()  # the site's file may have changes that are only planned
-        facts: list[Fact] = []
-        for cluster in (each for each in topology().listed if each.nodes):
-            if cluster.begins_empty:
-                facts.append(("saw-cluster-added", {"cluster": cluster.id}))
-            if cluster.retired_into:
-                facts.append(("saw-cluster-retired", {"cluster": cluster.id, "into": cluster.retired_into}))
-        replaced = (view for view in connections().nodes.values() if view.life)
-        facts += (("saw-node-replaced", {"node": view.node, "life": view.life}) for view in replaced)
-        await self._log_once(bank, facts)
-
-    async def _log_beginning(self, incarnation: int, bank: str) -> None:
-        while incarnation > 1 and self._present == (incarnation, bank):
+    async def _log_beginning(self, incarnation: int) -> None:
+        while self._incarnation == incarnation:
             for node in connections().connected():
                 reply = await connections().ask(node, "origin")
                 if reply and reply["incarnation"] == incarnation and reply["origin"]:
                     command = "saw-restore" if reply["origin"]["ancestors"] else "saw-reset"
-                    return await self._log_once(bank, [(command, {"incarnation": incarnation})])
+                    return await _record(command, incarnation=incarnation)
             await asyncio.sleep(RETRY_S)
         return None
 
-    async def _log_once(self, bank: str, facts: list[Fact]) -> None:
-        async with self._lock:
-            for command, arguments in facts:
-                logged = Action.objects.filter(command=command, arguments=arguments | {"bank": bank})
-                try:
-                    if not await store.read(logged.exists):
-                        await _record(command, arguments | {"bank": bank})
-                except DatabaseError as error:
-                    _log.error("not in the action log: %s %s (%s)", command, arguments, error)
+
+async def _log_changes(before: Topology, after: Topology) -> None:
+    for cluster in after.listed:
+        if cluster.nodes and cluster.id not in before.listed_by_id:  # one without nodes is from a backup
+            await _record("saw-cluster-added", cluster=cluster.id)
+    for cluster in after.retired:
+        if cluster.id in before.cluster_by_id:
+            await _record("saw-cluster-retired", cluster=cluster.id, into=cluster.retired_into)
+    for node in after.nodes.values():
+        if node.life > before.nodes.get(node.id, node).life:
+            await _record("saw-node-replaced", node=node.id, host=node.host)
 
 
-async def _record(command: str, arguments: dict[str, Any]) -> None:
+async def _record(command: str, **arguments: Any) -> None:
     _log.info("%s %s", ACTOR, deed_of(Action(command=command, arguments=arguments)))
     await action_log.record(ACTOR, command, arguments, "ok")

@@ -100,7 +100,7 @@ async def restore(
                 if books:  # first, or a crash could leave a restored payment without its key
                     await books.add(archive)
                 await _upload(fleet, command, states, archive, checked.inventories, report)
-                report("The bank is reset to the restored state.")
+                report("Switching the bank to the restored state.")
                 restored = await _begin(fleet, command, contents)
             if not faults and restored.total != contents.metadata.total:
                 raise UnconfirmedError(

@@ -137,7 +137,7 @@ async def save(site: Site, draft: Draft, report: Report) -> str:
 
 
 async def _copy(site: Site, draft: Draft, report: Report) -> None:
-    report("The site sends its keys, references and paid files.")
+    report("Asking the site for its keys, references and paid files.")
     end, head = await site.ask(cursor="end"), await site.ask(cursor="head")
     draft.add(HEAD_MEMBER, head.data)
     progress, size, cursor = throttled(report), 0, ""
@@ -202,7 +202,7 @@ class Restoration:
         if self._site.exists and END_MEMBER not in archive:
             self._report("This backup lacks keys. If the site lacks one too, it refuses new keys and files.")
         if HEAD_MEMBER in archive:
-            self._report("The site receives the keys, references and paid files.")
+            self._report("Sending the keys, references and paid files to the site.")
             with self._noting_failure():
                 await self._send(archive, None, incarnation=0)
 

@@ -6,7 +6,6 @@ The bank stays available.
 import argparse
 import sys
 from contextlib import suppress
-from pathlib import Path
 from typing import Any, Final
 
 from consensus import project
@@ -19,7 +18,7 @@ NAME: Final = "grow"
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--topology", type=Path, required=True, metavar="FILE", help="the topology (YAML)")
+    topology_edit.add_argument(parser)
     parser.add_argument(
         "--hosts", required=True, metavar="D,E,F", help="the hosts of the new cluster; each runs one node"
     )
@@ -35,10 +34,11 @@ async def run(options: dict[str, Any]) -> int:
     path = topology_edit.original(options["topology"])
     hosts = [host.strip() for host in options["hosts"].split(",")]
     async with topology_edit.editing(path) as file:
-        topology = file.before
+        topology = file.topology
         with suppress(SecretMissingError):  # such a bank has not started; and `init` refuses ids in use
             async with AdminClient(*topology_edit.access(path)) as admin:
-                topology = topology_edit.updated(topology, await admin.follow())
+                await admin.follow()
+                topology = await topology_edit.updated(topology, admin)
         added_before = [
             cluster
             for cluster in topology.clusters

@@ -5,18 +5,19 @@ Run it once, when every node is running and has no data.
 
 import argparse
 import sys
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
+from consensus import project
 from consensus.cli.common import command, topology_edit
-from consensus.client.admin_client import AdminClient
-from consensus.client.operations.formation import FormationError, form, wait_for_leaders
+from consensus.client.operations.formation import form, wait_for_leaders
 
 NAME: Final = "init"
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--topology", type=Path, required=True, metavar="FILE", help="the topology (YAML)")
+    topology_edit.add_argument(parser)
     parser.add_argument(
         "--wait",
         type=float,
@@ -31,22 +32,12 @@ def main(options: dict[str, Any]) -> int:
     return command.run(NAME, _form_bank(options["topology"], options.get("wait", 0.0)))
 
 
-def _report(text: str) -> None:
-    sys.stderr.write(f"{NAME}: {text}\n")
-
-
-async def _form_bank(topology_path: Path, wait_s: float) -> int:
-    topology, secret = topology_edit.access(topology_path)
-    try:
-        is_newly_formed = await form(topology, secret, wait_s, _report)
-    except FormationError as error:
-        _report(str(error))
-        return command.EXIT_FAILED
-    if not is_newly_formed:
-        sys.stdout.write("the bank is formed already; nothing was changed\n")
-        return 0
-    await wait_for_leaders(topology, secret, topology.clusters)
-    async with AdminClient(topology, secret) as admin:
-        topology = await admin.follow()  # the file may list clusters that are retired
-    sys.stdout.write(f"the bank is formed: {len(topology.nodes)} nodes, and a leader in each cluster\n")
+async def _form_bank(path: Path, wait_s: float) -> int:
+    topology, secret = topology_edit.access(path)
+    if await form(topology, secret, wait_s, partial(command.print_error, NAME)):
+        nodes = (await wait_for_leaders(topology, secret, topology.clusters)).nodes
+        sys.stdout.write(f"the bank is formed: {len(nodes)} nodes, and a leader in each cluster\n")
+    else:
+        status = f"{project.command('status')} --topology {project.shell_path(path)}"
+        sys.stdout.write(f"the bank is formed already; nothing was changed. To see its state: {status}\n")
     return 0

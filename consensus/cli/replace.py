@@ -7,8 +7,6 @@ The command asks the bank first, and refuses a replacement that would stop a clu
 
 import argparse
 import sys
-from collections.abc import Collection
-from pathlib import Path
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -17,7 +15,7 @@ from consensus.cli.common import command, topology_edit
 from consensus.client.admin_client import AdminClient
 from consensus.client.errors import ClientError
 from consensus.client.operations import replacement
-from consensus.client.operations.survey import Survey, survey
+from consensus.client.operations.survey import NodeState, survey
 from consensus.net.secret import SecretMissingError
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
@@ -29,7 +27,7 @@ NAME: Final = "replace"
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("nodes", type=int, nargs="+", metavar="NODE", help="ids of the lost nodes")
-    parser.add_argument("--topology", type=Path, required=True, metavar="FILE", help="the topology (YAML)")
+    topology_edit.add_argument(parser)
     parser.add_argument("--host", default="", help="host of the replacement (default: unchanged)")
     parser.add_argument("--port", type=int, default=0, help="port of the replacement (default: unchanged)")
     parser.add_argument("--again", action="store_true", help="replace a replacement, at the same address")
@@ -46,42 +44,41 @@ def main(options: dict[str, Any]) -> int:
 async def run(options: dict[str, Any]) -> int:
     path, nodes = topology_edit.original(options["topology"]), sorted(set(options["nodes"]))
     async with topology_edit.editing(path) as file:
-        bank = None
+        states: dict[NodeId, NodeState] = {}
         try:
             async with AdminClient(*topology_edit.access(path)) as admin:
                 bank = await survey(admin)
-                raised = _plan(file, nodes, options, bank)
-                refusal = await replacement.refusal(admin, bank, raised) if raised else ""
+                states, file.topology = bank.nodes, await topology_edit.updated(file.topology, admin)
+                refusal = await replacement.refusal(admin, bank, {*nodes, *bank.planned_in(file.topology)})
         except (SecretMissingError, ClientError, TimeoutError, ConnectionError) as error:
-            raised = _plan(file, nodes, options, bank)
-            refusal = f"the bank cannot be asked: {error}" if raised else ""
-        if refusal and not options.get("force"):
+            refusal = f"the bank cannot be asked: {error}"
+        old_warnings, raised = topology_file.warnings(file.topology), []
+        for id in nodes:
+            life = states[id].life if id in states else 0
+            changed = with_node_replaced(file.topology, id, options["host"], options["port"], above=life)
+            old, new = file.topology.nodes[id], changed.nodes[id]
+            is_repeat = old.life >= max(1, life) and (old.host, old.port) == (new.host, new.port)
+            if options.get("again") or not is_repeat:
+                file.topology = changed
+                raised.append(id)
+        if raised and refusal and not options.get("force"):
             raise command.UsageError(f"nothing was changed, since {refusal}. To replace anyway, add --force")
     for node in map(file.topology.nodes.__getitem__, nodes):
         if node.id not in raised:
-            sys.stdout.write(f"node {node.id} is already replaced; if that one is lost too, add --again\n")
+            sys.stdout.write(f"node {node.id} has this replacement already; if it is lost too, add --again\n")
         sys.stdout.write(f"{path}: node {node.id} is at {node.host}:{node.port}, life {node.life}\n")
     steps = ("Start these nodes with empty data folders. The other nodes and the sites keep running.",)
     sys.stdout.write(topology_edit.next_steps(path, file.topology, steps if raised else ()))
+    warnings = [each for each in topology_file.warnings(file.topology) if each not in old_warnings]
+    warnings += (
+        f"node {id} is alive and voting on {states[id].host}. Starting any node with this file evicts it "
+        f"for good. If you meant another node, undo this now: {topology_edit.update_command(path)}"
+        for id in raised
+        if id in states and states[id].is_intact
+    )
+    for warning in warnings:
+        command.print_error(NAME, f"warning: {warning}")
     return 0
-
-
-def _plan(
-    file: topology_edit.Edit, nodes: Collection[NodeId], options: dict[str, Any], bank: Survey | None
-) -> list[NodeId]:
-    """Put the replacements into ``file``. Returns the nodes that are not replaced in that way already."""
-    topology = topology_edit.updated(file.before, bank.topology) if bank else file.before
-    raised = []
-    for node in nodes:
-        life = bank.nodes[node].life if bank and node in bank.nodes else 0
-        changed = with_node_replaced(topology, node, options["host"], options["port"], above=life)
-        old, new = topology.nodes[node], changed.nodes[node]
-        is_repeat = old.life >= max(1, life) and (old.host, old.port) == (new.host, new.port)
-        if options.get("again") or not is_repeat:
-            topology = changed
-            raised.append(node)
-    file.topology = topology
-    return raised
 
 
 def with_node_replaced(
@@ -95,10 +92,6 @@ def with_node_replaced(
     # A listen address that named the old host does not apply to the new one. Empty means "listen on host".
     if host and old.listen == old.host:
         new = replace(new, listen="")
-    clusters = tuple(
-        replace(cluster, nodes=tuple(new if member.id == node else member for member in cluster.nodes))
-        for cluster in topology.clusters
-    )
-    new_topology = replace(topology, clusters=clusters)
+    new_topology = topology.with_nodes([new])
     topology_file.validate(new_topology)
     return new_topology

@@ -5,6 +5,7 @@ keeps its keys, references and paid files, and gets those of the backup.
 """
 
 import argparse
+import asyncio
 import sys
 from pathlib import Path
 from typing import Any, Final
@@ -73,6 +74,9 @@ async def _restore(options: dict[str, Any]) -> int:
         books = site_books.Restoration(target_bank.site(options), to_stderr)
         try:
             return await (_add_only_keys if options.get("only_keys") else _restore_all)(admin, books, options)
+        except asyncio.CancelledError:
+            to_stderr(f"If it has taken effect, the site may still lack keys. {_how_to_add_keys(options)}")
+            raise
         finally:  # a repeated command would find these users, and not list them
             if names := ", ".join(books.added_people):
                 sys.stdout.write(
@@ -115,8 +119,12 @@ def _warn_of_missing_keys(books: site_books.Restoration, options: dict[str, Any]
         )
     if books.failure:
         command.print_error("restore", books.failure)
-        file, bank = project.shell_path(options["file"]), command.bank_option(options)
-        to_stderr(f"To add them later: {project.command('restore')} {file} --only-keys {bank}")
+        to_stderr(_how_to_add_keys(options))
+
+
+def _how_to_add_keys(options: dict[str, Any]) -> str:
+    file, bank = project.shell_path(options["file"]), command.bank_option(options)
+    return f"To add them later: {project.command('restore')} {file} --only-keys {bank}"
 
 
 def _check(options: dict[str, Any]) -> int:

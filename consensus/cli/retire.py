@@ -4,15 +4,14 @@ Its remaining accounts and its history move to another cluster. If the command i
 """
 
 import argparse
+import asyncio
 import sys
 from pathlib import Path
 from typing import Any, Final
 
-from msgspec.structs import replace
-
 from consensus.cli.common import command, target_bank, topology_edit
+from consensus.client.admin_client import AdminClient
 from consensus.client.operations import retirement
-from consensus.protocol.topology import Topology
 from consensus.protocol.types import ClusterId
 from consensus.redistribution import retiring
 from consensus.supervisor.temporary_bank import to_stderr
@@ -36,27 +35,23 @@ async def _run(options: dict[str, Any]) -> int:
     async with target_bank.connected(options, what=NAME, title=f"Retiring cluster {cluster}") as admin:
         if reason := retirement.refusal(await admin.follow(), cluster, heir):
             raise command.UsageError(reason)
-        await retiring.retire(admin, cluster, heir, to_stderr)
-    is_local = target_bank.folder_of(options) is not None
-    sys.stdout.write(f"{retirement.in_words(cluster, heir, is_local=is_local)}\n")
-    if options["topology"] and not is_local:
-        await _record(topology_edit.original(options["topology"]), admin.topology, cluster)
+        try:
+            await retiring.retire(admin, cluster, heir, to_stderr)
+        except asyncio.CancelledError:
+            to_stderr(f"Keep the nodes of cluster {cluster} running, and repeat this command to go on.")
+            raise
+        is_local = target_bank.folder_of(options) is not None
+        sys.stdout.write(f"{retirement.in_words(cluster, heir, is_local=is_local)}\n")
+        if options["topology"] and not is_local:
+            await _record(topology_edit.original(options["topology"]), admin, cluster)
     return 0
 
 
-async def _record(path: Path, bank: Topology, cluster: ClusterId) -> None:
-    """Mark ``cluster`` as retired in the file ``path``, or only warn, since that is valid without the mark.
-
-    No other cluster is newly marked, because its heir may still need its machines.
-    """
+async def _record(path: Path, admin: AdminClient, cluster: ClusterId) -> None:
+    """Mark the retirement in the file ``path``, or only warn, since the file is valid without the mark."""
     try:
         async with topology_edit.editing(path) as file:
-            marked = {cluster, *(each.id for each in file.before.retired)}
-            listed = (
-                replace(each, retired_into=0, retired_in=0) if each.nodes and each.id not in marked else each
-                for each in bank.listed
-            )
-            file.topology = topology_edit.updated(file.before, bank.with_clusters(listed))
+            file.topology = await topology_edit.updated(file.topology, admin, needless=[cluster])
     except (command.UsageError, OSError) as error:
         to_stderr(f"{NAME}: {path} still lists the cluster as serving: {error}")
     else:

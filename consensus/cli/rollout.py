@@ -7,9 +7,12 @@ import argparse
 import sys
 from typing import Any, Final
 
+from consensus import project
 from consensus.cli.common import command, target_bank
-from consensus.client.operations.rollout import RolloutError, rollout
+from consensus.client.operations.rollout import TITLE, rollout
+from consensus.client.operations.survey import survey
 from consensus.supervisor.temporary_bank import to_stderr
+from consensus.wording import numbered
 
 NAME: Final = "rollout"
 
@@ -24,11 +27,12 @@ def main(options: dict[str, Any]) -> int:
 
 
 async def _run(options: dict[str, Any]) -> int:
-    async with target_bank.connected(options, what="rollout", title="A restart of all nodes") as admin:
-        try:
-            await rollout(admin, to_stderr)
-        except RolloutError as error:
-            sys.stderr.write(f"{NAME}: {error}\n")
-            return command.EXIT_FAILED
+    async with target_bank.connected(options, what="rollout", title=TITLE) as admin:
+        if planned := (await survey(admin)).planned_in(target_bank.locate(options)[0]):
+            raise command.UsageError(
+                f"the file plans to replace {numbered('node', planned)}, which a restart would evict. "
+                f"Finish or undo that first; `{project.command('status')}` says how"
+            )
+        await rollout(admin, to_stderr)
         sys.stdout.write(f"all {len(admin.topology.nodes)} nodes were restarted\n")
     return 0

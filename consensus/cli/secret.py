@@ -21,6 +21,7 @@ import msgspec
 import yaml
 
 from consensus import project
+from consensus.cli.certificates import add_days, require_days
 from consensus.cli.common.command import EXIT_FAILED, EXIT_USAGE, UsageError, print_error
 from consensus.net.tls import CA_FILE
 from consensus.protocol import topology_file
@@ -81,12 +82,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         action="store_true",
         help="the folder's bank has moved to this namespace of the same API server",
     )
-    parser.add_argument(
-        "--days",
-        type=int,
-        default=certificates.HOST_DAYS,
-        help=f"how long the certificates are valid ({certificates.HOST_DAYS})",
-    )
+    add_days(parser)
 
 
 def main(options: dict[str, Any]) -> int:
@@ -107,8 +103,7 @@ def main(options: dict[str, Any]) -> int:
 
 def _apply(options: dict[str, Any]) -> None:
     folder: Path = options["output"]
-    if not 1 <= options["days"] <= certificates.CA_DAYS:
-        raise UsageError(f"--days: must be 1–{certificates.CA_DAYS}, not {options['days']}")
+    require_days(options["days"])
     values = _read_values(options["values"])
     namespace = (
         options["namespace"] or _kubectl("config view --minify -o jsonpath={..namespace}") or "default"

@@ -18,10 +18,11 @@ from consensus import project
 from consensus.cli.common import command, target_bank, topology_edit
 from consensus.client.admin_client import AdminClient
 from consensus.client.errors import ClientError
+from consensus.client.operations.replacement import lack_of_voters
 from consensus.client.operations.survey import ClusterCondition, NodeState, Survey, survey
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
-from consensus.protocol.types import majority
+from consensus.protocol.types import NodeId, majority
 from consensus.supervisor.folder import FolderError, write_durably
 from consensus.wording import numbered, printable
 
@@ -32,9 +33,7 @@ TITLES: Final = ("node", "address", "life", "role", "lag", "history", "note")
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     target_bank.add_arguments(parser)
     parser.add_argument("--json", action="store_true", help="print one JSON document")
-    parser.add_argument(
-        "--output", type=Path, metavar="FILE", help="write the topology with the bank's present nodes there"
-    )
+    parser.add_argument("--output", type=Path, metavar="FILE", help="write the topology that the bank runs")
 
 
 def main(options: dict[str, Any]) -> int:
@@ -47,23 +46,30 @@ async def _run(options: dict[str, Any]) -> int:
         file, secret = target_bank.locate(options)
         async with AdminClient(file, secret) as admin:
             bank = await survey(admin)
+            if options["output"]:
+                file = topology_edit.read(options["topology"] or Path(options["bank"], "nodes.yaml"))
+            present = await topology_edit.updated(file, admin, with_plans=False)
     except (FolderError, ClientError) as error:
         command.print_error("status", error)
         if options["json"]:
             command.print_json({"state": "stopped", "bank": "", "clusters": [], "advice": [str(error)]})
         return EXIT_STATUSES["stopped"]
-    advice = list(_advice(bank, options))
-    if options["output"] and not bank.is_silent:
-        source = topology_edit.read(options["topology"] or Path(options["bank"], "nodes.yaml"))
-        write_durably(options["output"], topology_file.dump(topology_edit.updated(source, bank.topology)))
-        advice.append(f"{options['output']} has the topology that the nodes know. Give it to the hosts.")
-    elif options["topology"] and not bank.is_silent:
-        advice += _differences(file, bank, options)
+    if bank.is_silent:
+        advice = ["No node answers. Start the nodes, or check the addresses in the topology."]
+    elif path := options["output"]:
+        write_durably(path, topology_file.dump(present))
+        dropped = topology_edit.lack(present, file)
+        advice = [f"{path} has the topology that the nodes know. Give it to the hosts before a node starts."]
+        advice += [f"It no longer plans {dropped}."] if dropped else []
+        advice += _advice(bank, present, present, options)
+    else:
+        advice = list(_advice(bank, file, present, options))
     if options["json"]:
         clusters = msgspec.to_builtins(bank.clusters)
         command.print_json({"state": bank.state, "bank": bank.bank, "clusters": clusters, "advice": advice})
     else:
-        sys.stdout.writelines(f"{line}\n" for line in (*_table(bank), f"The bank is {bank.state}.", *advice))
+        verdict = f"The bank is {bank.state}. No site was checked."
+        sys.stdout.writelines(f"{line}\n" for line in (*_table(bank), verdict, *advice))
     return EXIT_STATUSES[bank.state]
 
 
@@ -90,17 +96,27 @@ def _row(node: NodeState) -> tuple[str, ...]:
     return str(node.id), address, str(node.life), node.role, lag, history, printable(node.note)
 
 
-def _advice(bank: Survey, options: dict[str, Any]) -> Iterator[str]:
-    if bank.is_silent:
-        yield "No node answers. Start the nodes, or check the addresses in the topology."
-        return
+def _advice(bank: Survey, file: Topology, present: Topology, options: dict[str, Any]) -> Iterator[str]:
     where, nodes = command.bank_option(options), bank.nodes.values()
     if all(node.role in ("unformed", "down") for node in nodes) and not bank.bank:
         yield f"The bank is not formed. Once all nodes run: {project.command('init')} {where}"
         return
     if any(node.role == "sealed" for node in nodes):
         yield f"If no reset or restore is running, free the sealed nodes: {project.command('unseal')} {where}"
-    yield from _advice_for_down_nodes(bank, options)
+    if planned := bank.planned_in(file):
+        source = options["topology"] or Path(options["bank"], "nodes.yaml")
+        path, danger = project.shell_path(source), lack_of_voters(bank, planned)
+        for id in sorted(planned):
+            plan = f"The replacement of node {id} is only in {path}."
+            if bank.nodes[id].is_intact:
+                yield f"{plan} Node {id} is alive, and starting any node with that file evicts it."
+            else:
+                yield plan if danger else f"{plan} Start it on {file.nodes[id].host}."
+        yield f"To undo all that {path} only plans: {topology_edit.update_command(source)}"
+        if danger:
+            yield f"Start no node with {path}, unless you mean to restore a backup: {danger}."
+            return  # most other advice leads to the start of a node
+    yield from _advice_for_down_nodes(bank, planned, options)
     for cluster in bank.clusters:
         yield from _advice_for_cluster(cluster, where)
     for node in nodes:
@@ -110,12 +126,13 @@ def _advice(bank: Survey, options: dict[str, Any]) -> Iterator[str]:
             yield f"The disk of node {node.id} is nearly full, so its history gives way. Free some space."
         if node.history and node.history["trouble"]:
             yield f"Check the disk of node {node.id}: {printable(node.history['trouble'])}."
+    yield from _differences(bank, file, present, options)
 
 
-def _advice_for_down_nodes(bank: Survey, options: dict[str, Any]) -> Iterator[str]:
+def _advice_for_down_nodes(bank: Survey, planned: set[NodeId], options: dict[str, Any]) -> Iterator[str]:
     down, folder = defaultdict[str, list[int]](list), target_bank.folder_of(options)
     for node in bank.nodes.values():
-        if node.role == "down":
+        if node.role == "down" and node.id not in planned:
             down[node.host].append(node.id)
     for host, ids in down.items():
         if folder:
@@ -123,7 +140,7 @@ def _advice_for_down_nodes(bank: Survey, options: dict[str, Any]) -> Iterator[st
             continue
         yield f"Start {numbered('node', ids)} on {host}."
         is_pod = "KUBERNETES_SERVICE_HOST" in os.environ  # a pod keeps its address, and is never replaced
-        if all(cluster.has_majority() for cluster in bank.clusters) and not is_pod:
+        if not is_pod and not lack_of_voters(bank, {*ids, *planned}):
             replace = f"{project.command('replace')} {' '.join(map(str, sorted(ids)))}"
             yield f"If that host is lost: {replace} {command.bank_option(options)} --host NEW"
 
@@ -141,16 +158,18 @@ def _advice_for_cluster(cluster: ClusterCondition, where: str) -> Iterator[str]:
         yield f"Cluster {cluster.id} is electing a leader. If that lasts, check its network."
 
 
-def _differences(file: Topology, bank: Survey, options: dict[str, Any]) -> Iterator[str]:
-    path, present = project.shell_path(options["topology"]), bank.topology
+def _differences(bank: Survey, file: Topology, present: Topology, options: dict[str, Any]) -> Iterator[str]:
+    where = command.bank_option(options)
+    for cluster in bank.topology.retired:
+        if cluster.id in present.cluster_by_id:
+            retire = f"{project.command('retire')} {cluster.id} --into {cluster.retired_into} {where}"
+            yield f"Keep the nodes of the retired cluster {cluster.id} until this has succeeded: {retire}"
+    if not options["topology"]:
+        return
+    path = project.shell_path(options["topology"])
     for cluster in file.clusters:
         if cluster.id not in present.listed_by_id:
-            init = f"{project.command('init')} {command.bank_option(options)}"
+            init = f"{project.command('init')} {where}"
             yield f"Cluster {cluster.id} is only in {path}. Start its nodes, and form it: {init}"
-    # Only the members of a cluster store each other's lives.
-    known = (each for each in bank.clusters if any(node.is_intact for node in each.nodes))
-    for node in (node for cluster in known for node in cluster.nodes):
-        if (planned := file.nodes.get(node.id)) and planned.life > node.life:
-            yield f"The replacement of node {node.id} is only in {path}. Start it on {planned.host}."
-    if staleness := topology_edit.staleness(options["topology"], file, present):
-        yield staleness
+    if lack := topology_edit.lack(file, present):
+        yield f"{path} lacks {lack}. Update it: {topology_edit.update_command(options['topology'])}"

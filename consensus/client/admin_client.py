@@ -107,12 +107,23 @@ class AdminClient:
         self._nodes |= topology.nodes
 
     async def follow(self, timeout_s: float = CLAIM_TIMEOUT_S) -> Topology:
-        """Connect to every node that the file or a node names, and return the bank's present topology."""
+        """Connect to every node that the file or a node names, and return the bank's present topology.
+
+        A node whose replacement has not started stays in it, since that node may still vote.
+        """
         tried: set[NodeId] = set()
         while nodes := self._nodes.keys() - tried:
             tried |= nodes
             if not any(await asyncio.gather(*(self._operators[node].answers(timeout_s) for node in nodes))):
                 await self._wait_for_slow(nodes)
+        stored = (each.lives or {} for each in self._welcomes.values() if each.affiliation.bank == self.bank)
+        highest_lives = dict(sorted(pair for lives in stored for pair in lives.items()))
+        if running := self._heard.drop_plans(highest_lives):
+            self._follow(self._heard.topology)
+            for operator in (self._operators[node.id] for node in running):
+                if not await operator.answers(0):
+                    await operator.close()  # or it would wait for the planned address to time out
+                    await operator.answers(timeout_s)
         return self.topology
 
     async def _wait_for_slow(self, nodes: Iterable[NodeId]) -> None:

@@ -178,9 +178,11 @@ class Sealing:
         ]
         if lacking:
             missing = [node for cluster in lacking for node in cluster.members if node not in answers]
+            is_formed = any(answer.incarnation for answer in answers.values()) or not answers
+            quorum = "a majority of voters, or with every node" if is_formed else "every node"
             raise NoQuorumError(
                 f"nothing was changed: {numbered('cluster', [cluster.id for cluster in lacking])} must "
-                f"answer with a majority of voters, or with every node, and {self._missing(missing, ())}. "
+                f"answer with {quorum}, and {self._missing(missing, ())}. "
                 "Start what is missing and repeat the command",
                 missing,
             )

@@ -3,7 +3,7 @@
 Within an incarnation, a list only gains clusters and retirements, so two copies can be merged in any order.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from msgspec.structs import replace
 
@@ -91,6 +91,21 @@ class HeardList:
             if place and place.life > node.life
             else node
         )
+
+    def drop_plans(self, lives: Mapping[NodeId, int]) -> list[Node]:
+        """Where the file only plans a replacement, go by the node that the bank has. Returns these nodes.
+
+        ``lives`` are those that nodes have stored. Unlike an address, a life outlasts their restart.
+        """
+        heard = (self._placed(node) for cluster in self._clusters for node in cluster.nodes)
+        running = [
+            replace(own, host=node.host, port=node.port, life=node.life)
+            for node in heard
+            if (own := self._file.nodes.get(node.id)) and own.life > max(node.life, lives.get(node.id, 0))
+        ]
+        if running:
+            self._file, self.topology = self._file.with_nodes(running), self.topology.with_nodes(running)
+        return running
 
     def forget(self) -> None:
         """Forget all that nodes have sent, because another bank has taken this one's place.

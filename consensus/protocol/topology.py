@@ -199,6 +199,11 @@ class Topology(msgspec.Struct, frozen=True, dict=True):
         in_order = sorted(listed, key=lambda cluster: (order.get(cluster.id, len(order)), cluster.id))
         return self.with_clusters(replace(each, nodes=tuple(map(local, each.nodes))) for each in in_order)
 
+    def with_nodes(self, nodes: Iterable[Node]) -> Topology:
+        """This topology with each of ``nodes`` in the place of the node that has its id."""
+        new = self.listed_nodes | {node.id: node for node in nodes}
+        return self.with_clusters(replace(c, nodes=tuple(new[id] for id in c.members)) for c in self.listed)
+
     def with_retired(self, cluster: ClusterId, heir: ClusterId, incarnation: int = 0) -> Topology:
         retired = replace(self.listed_by_id[cluster], retired_into=heir, retired_in=incarnation)
         return self.with_clusters(retired if each.id == cluster else each for each in self.listed)

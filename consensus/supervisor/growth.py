@@ -23,7 +23,7 @@ from msgspec.structs import replace
 from consensus import project
 from consensus.client.admin_client import AdminClient
 from consensus.client.errors import ClientError
-from consensus.client.operations.formation import FormationError, form, wait_for_leaders
+from consensus.client.operations.formation import form, wait_for_leaders
 from consensus.client.operations.survey import survey
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
@@ -407,7 +407,7 @@ class Growth:
             async with self._beginning:
                 self._complete()
             self._report(f"cluster {cluster} was added")
-        except (FormationError, ClientError, OSError) as error:
+        except (ClientError, OSError) as error:
             self._fail(cluster, cause_of(error))
         except Exception as error:
             _log.exception("adding cluster %d has failed", cluster)

@@ -7,11 +7,13 @@ import sys
 import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final, Self
+from typing import Final, Self
 
 from consensus import project
+from consensus.client.admin_client import Status
 from consensus.client.errors import OperatorError
 from consensus.client.operator import Operator
+from consensus.net.secret import SECRET_VARIABLE
 from consensus.protocol.topology import Node, Topology
 from consensus.protocol.types import ClusterId, NodeId, majority
 from consensus.supervisor import ports
@@ -21,7 +23,6 @@ from consensus.supervisor.process import Child, never_raising, start_program
 from consensus.supervisor.process_lifetime import CAN_ADOPT_ORPHANS, keep_exit_statuses
 from consensus.wording import numbered
 
-SECRET_VARIABLE: Final = "PAXOS_BANK_SECRET"
 PROJECT: Final = project.folder()
 
 READY_TIMEOUT_S: Final = 30.0
@@ -29,7 +30,6 @@ STOP_TIMEOUT_S: Final = 5.0
 _PROBE_EVERY_S: Final = 0.1
 _PROBE_TIMEOUT_S: Final = 2.0
 
-type Status = dict[str, Any]
 type Probe = Callable[[Node, str], Awaitable[Status]]
 """Requests a node's status; raises OSError or TimeoutError while the node does not respond."""
 type Command = Callable[[Node, Path, Path, bool], Sequence[str]]

@@ -10,16 +10,17 @@ import sys
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
 from consensus import project
+from consensus.client.admin_client import Status
 from consensus.protocol.types import NodeId
 from consensus.supervisor import control_socket, retired_nodes
 from consensus.supervisor.folder import DataFolder, FolderError
 from consensus.supervisor.growth import Growth
-from consensus.supervisor.launcher import PROJECT, READY_TIMEOUT_S, LocalBank, StartError, Status
+from consensus.supervisor.launcher import PROJECT, READY_TIMEOUT_S, LocalBank, StartError
 from consensus.supervisor.process import Child, Report, StartupProgress, never_raising
 from consensus.wording import numbered
 
@@ -168,22 +169,12 @@ class SupervisedProcess:
         }
 
 
-class Site:
-    """Describes how to start the Django site's server process, and how to check that it is up.
+class Site(NamedTuple):
+    """Describes how to start the Django site's server process, and how to check that it is up."""
 
-    Args:
-        answers: returns whether the server responds to requests.
-    """
-
-    def __init__(
-        self,
-        command: Sequence[str],
-        environment: Mapping[str, str],
-        answers: Callable[[], Awaitable[bool]],
-    ) -> None:
-        self.command = list(command)
-        self.environment = dict(environment)
-        self.answers = answers
+    command: Sequence[str]
+    environment: Mapping[str, str]
+    answers: Callable[[], Awaitable[bool]]
 
     def child(self, folder: DataFolder) -> Child:
         return Child(

@@ -13,10 +13,10 @@ from typing import Any
 import msgspec
 import pytest
 
-from consensus.cli import init as init_command
 from consensus.client.admin_client import AdminClient
+from consensus.client.errors import OperatorError
 from consensus.client.operations import formation
-from consensus.client.operations.formation import FormationError, form
+from consensus.client.operations.formation import form
 from tests.node.cluster import SECRET, Bank, topology
 from tests.waiting import until
 
@@ -60,7 +60,7 @@ async def test_nodes_wait_for_formation_which_happens_only_once(bank: Bank) -> N
 
 async def test_formation_fails_while_a_node_is_down(bank: Bank) -> None:
     bank.start(1, 2)
-    with pytest.raises(FormationError, match=r"nothing was changed.*node 3 cannot take part"):
+    with pytest.raises(OperatorError, match=r"nothing was changed.*node 3 cannot take part"):
         await form(bank.topology, SECRET)
     assert incarnations(bank) == [0, 0]
     bank.start(3)
@@ -73,10 +73,10 @@ async def test_init_waits_for_a_late_node_if_it_is_told_to(
 ) -> None:
     monkeypatch.setattr(formation, "RETRY_S", 0.01)
     bank.start(1, 2)
-    with pytest.raises(FormationError, match="node 3 cannot take part"):
+    with pytest.raises(OperatorError, match="node 3 cannot take part"):
         await form(bank.topology, SECRET)
-    forming = asyncio.create_task(form(bank.topology, SECRET, 60, init_command._report))
-    await until(lambda: "waiting for node 3" in capsys.readouterr().err)
+    forming = asyncio.create_task(form(bank.topology, SECRET, 60, print))
+    await until(lambda: "waiting for node 3" in capsys.readouterr().out)
     bank.start(3)
     assert await forming
 
@@ -139,7 +139,7 @@ async def test_node_that_restarts_during_formation_refuses_to_continue(bank: Ban
 async def test_formation_fails_if_the_nodes_have_a_different_topology(bank: Bank) -> None:
     bank.start()
     other_topology = msgspec.structs.replace(bank.topology, initial_balance=7)
-    with pytest.raises(FormationError, match="nodes 1, 2 and 3 started with another topology"):
+    with pytest.raises(OperatorError, match="nodes 1, 2 and 3 started with another topology"):
         await form(other_topology, SECRET)
     assert incarnations(bank) == [0, 0, 0]
 
@@ -149,7 +149,7 @@ async def test_bank_without_init_starts_without_formation(tmp_path: Path) -> Non
     bank.start()
     try:
         await bank.leader()
-        with pytest.raises(FormationError, match="start on their own"):
+        with pytest.raises(OperatorError, match="start on their own"):
             await form(bank.topology, SECRET)
     finally:
         await bank.close()

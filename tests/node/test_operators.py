@@ -23,7 +23,7 @@ from consensus.cli.common import topology_edit
 from consensus.client.admin_client import AdminClient
 from consensus.client.bank import BankClient
 from consensus.client.errors import ClientError, OperatorError
-from consensus.client.operations.rollout import RolloutError, rollout
+from consensus.client.operations.rollout import rollout
 from consensus.protocol import topology_file
 from consensus.redistribution.mover import AccountMove, BankResetError, Mover
 from consensus.supervisor.consistent_cut import CutError, take_cut
@@ -144,7 +144,7 @@ class World:
             await getattr(self, command)(admin)
         except restoring.UnconfirmedError:
             raise
-        except BackupError, CutError, OperatorError, RolloutError:
+        except BackupError, CutError, OperatorError:
             return REFUSED
         except ExceptionGroup as group:
             if group.split(BankResetError)[1] is not None:
@@ -348,7 +348,7 @@ async def test_an_edit_of_the_topology_waits_for_one_that_has_read_the_file(tmp_
     async with topology_edit.editing(path) as file:
         other = asyncio.create_task(grow_command.run({"topology": path, "hosts": "a,b,c"}))
         await asyncio.wait([other], timeout=0.3)  # without the lock it finishes, and is overwritten
-        file.topology = replace_command.with_node_replaced(file.before, 2)
+        file.topology = replace_command.with_node_replaced(file.topology, 2)
     await other
     edited = topology_file.load(path)
     assert (len(edited.clusters), edited.nodes[2].life) == (2, 1)

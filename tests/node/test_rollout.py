@@ -14,8 +14,9 @@ import pytest
 from consensus.backups import backup, restoring
 from consensus.client.admin_client import AdminClient
 from consensus.client.bank import BankClient
-from consensus.client.operations.formation import FormationError, form
-from consensus.client.operations.rollout import RolloutError, rollout
+from consensus.client.errors import OperatorError
+from consensus.client.operations.formation import form
+from consensus.client.operations.rollout import rollout
 from consensus.protocol.topology import Limits, Topology
 from consensus.protocol.topology_file import with_ports
 from consensus.protocol.topology_hosts import with_new_cluster
@@ -119,7 +120,7 @@ async def test_bank_gains_a_cluster_while_it_serves_transfers(tmp_path: Path) ->
             await new_cluster.close()
             new_cluster = Bank(grown_topology, tmp_path / "lost")
             new_cluster.start(4, 5, 6)
-            with pytest.raises(FormationError, match="cluster 2 have no data, but the bank exists"):
+            with pytest.raises(OperatorError, match="cluster 2 have no data, but the bank exists"):
                 await form(grown_topology, SECRET)
             await restoring.restore(admin, tmp_path / "small.zip", reports.append)
             assert (await client.transfer(7, 8, 30, deadline_s=WAIT_S)).outcome == "committed"
@@ -139,11 +140,11 @@ async def test_rollout_stops_if_a_node_does_not_come_back(
         await bank.leader()
         async with AdminClient(bank.topology, SECRET) as admin:
             reports: list[str] = []
-            with pytest.raises(RolloutError, match=r"has not come back within 0\.5 s, and no further node"):
+            with pytest.raises(OperatorError, match=r"has not come back within 0\.5 s, and no further node"):
                 await rollout(admin, reports.append, restart_timeout_s=0.5)
             assert len(reports) == 1
             monkeypatch.setattr("consensus.client.operations.survey.TIMEOUT_S", 1.0)
-            with pytest.raises(RolloutError, match=r"node \d cannot vote now;"):
+            with pytest.raises(OperatorError, match=r"node \d cannot vote now;"):
                 await rollout(admin, reports.append)
             assert len(reports) == 1
     finally:
@@ -161,7 +162,7 @@ async def test_cluster_that_lost_all_its_disks_is_not_formed_again(tmp_path: Pat
         wiped_cluster = Bank(two_clusters, tmp_path / "empty")
         wiped_cluster.start(4, 5, 6)
         try:
-            with pytest.raises(FormationError, match="cluster 2 have no data, but the bank exists: restore"):
+            with pytest.raises(OperatorError, match="cluster 2 have no data, but the bank exists: restore"):
                 await form(two_clusters, SECRET)
         finally:
             await wiped_cluster.close()

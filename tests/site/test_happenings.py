@@ -12,6 +12,7 @@ from bankweb.identity.models import Action
 from bankweb.identity.roles import Role
 from bankweb.orchestration import bank, happenings
 from bankweb.orchestration.node_connections import connections
+from consensus.cli.replace import with_node_replaced
 from consensus.protocol.topology_hosts import with_new_cluster
 
 
@@ -46,16 +47,35 @@ async def test_a_node_is_lost_once_and_comes_back(seen):
     assert await seen() == ["saw node 3 come back"]
 
 
-async def test_changes_of_the_clusters_are_logged_once_also_by_a_restarted_site(seen):
+async def started(seen, incarnation=1):
+    connections().nodes[1].status = {"incarnation": incarnation, "bank": "b"}
+    (listener := happenings.Happenings()).on_report(1, connections().nodes[1].status, [], 0)
+    assert await seen() == []
+    return listener
+
+
+async def test_changes_are_logged_once_whatever_rows_the_log_still_has(seen):
+    listener = await started(seen)
     grown = with_new_cluster(bank.topology(), ["127.0.0.1"])
-    bank._bank().topology = grown.with_retired(1, 3)
-    connections().nodes[4].life = 1
-    for expected in (3, 0):
-        listener = happenings.Happenings()
-        listener.on_report(4, {"incarnation": 1, "bank": "b"}, [], 0)
-        listener.on_topology()
-        assert len(deeds := await seen()) == expected
-        assert not deeds or all(word in " ".join(deeds) for word in ("retired", "replaced", "added"))
+    bank._bank().topology = with_node_replaced(grown.with_retired(1, 3), 4, "127.0.0.9")
+    listener.on_topology()
+    added, retired, replaced = await seen()
+    assert "added" in added and "retired" in retired and "127.0.0.9" in replaced
+    await Action.objects.all().adelete()
+    restarted = await started(seen, incarnation=2)
+    listener.on_topology(), restarted.on_topology()
+    restarted.on_report(2, {"incarnation": 2, "bank": "b"}, [], 0)
+    assert await seen() == []
+
+
+async def test_a_replacement_is_not_the_lost_node_that_comes_back(seen):
+    listener, view = happenings.Happenings(), connections().nodes[3]
+    connection, view.connection = view.connection, None
+    listener.on_disconnect(3)
+    assert len(await seen()) == 1
+    view.connection, view.life = connection, 1
+    listener.on_connect(3)
+    assert await seen() == []
 
 
 @pytest.mark.parametrize(("ancestors", "word"), [([], "reset"), ([{"incarnation": 1}], "restored")])
@@ -63,7 +83,7 @@ async def test_a_reset_is_told_from_a_restore(seen, workers, ancestors, word):
     for node, worker in workers.items():
         origin = {"ancestors": ancestors} if node == 5 else None
         worker.answers["origin"] = {"incarnation": 2, "origin": origin}
-    listener = happenings.Happenings()
+    listener = await started(seen)
     for node, incarnation in ((1, 1), (1, 2), (2, 1), (2, 2)):
         listener.on_report(node, {"incarnation": incarnation, "bank": "b"}, [], 0)
     [deed] = await seen()

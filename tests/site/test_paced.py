@@ -11,13 +11,10 @@ import time
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
-from unittest.mock import AsyncMock, Mock
 
 import pytest
-from autobahn.exception import Disconnected
 from websockets.sync.client import connect
 
-from bankweb.sockets import TRANSPORT_KEY, Paced
 from tests.site.endless import MESSAGES, PIECE
 
 TIMEOUT_S = 60
@@ -70,13 +67,24 @@ def test_sending_blocks_until_the_client_reads(port: int) -> None:
     assert received_bytes == MESSAGES * len(PIECE)
 
 
-async def test_message_to_a_closing_socket_is_dropped() -> None:
+CLOSING_SOCKET = """
+import asyncio, django
+from unittest.mock import Mock
+from autobahn.exception import Disconnected
+django.setup()
+from bankweb.server import Server
+
+closing = Mock(**{"handle_reply.side_effect": Disconnected("Attempt to send on a closed protocol")})
+server = Server(application=None, endpoints=["unused"])
+server.connections = {closing: {}}
+asyncio.run(server.handle_reply(closing, {"type": "websocket.send", "bytes": b"status"}))
+closing.handle_reply.assert_called_once()
+"""
+"""It runs in a process of its own, since importing Daphne installs Twisted's reactor."""
+
+
+@pytest.mark.long
+def test_message_to_a_closing_socket_is_dropped(tmp_path: Path) -> None:
     """Daphne's ``send`` raises after the peer's close frame, even before the disconnect message arrives."""
-    daphne_send = AsyncMock(side_effect=Disconnected("Attempt to send on a closed protocol"))
-
-    async def application(scope, receive, send) -> None:
-        for _ in range(2):
-            await send({"type": "websocket.send", "bytes": b"status"})
-
-    await Paced(application)({TRANSPORT_KEY: Mock()}, None, daphne_send)
-    assert daphne_send.await_count == 2
+    settings = {"PAXOS_BANK_DATA": str(tmp_path), "DJANGO_SETTINGS_MODULE": "bankweb.settings.local"}
+    subprocess.run([sys.executable, "-c", CLOSING_SOCKET], env=os.environ | settings, check=True)

@@ -1,5 +1,7 @@
 """What ``paxos-bank retire`` writes into the topology file of several hosts."""
 
+from unittest.mock import Mock
+
 from consensus.cli import retire
 from consensus.protocol import topology_file
 from consensus.protocol.topology_hosts import generate_hosts, with_new_cluster
@@ -11,5 +13,5 @@ async def test_the_file_gains_the_retirement_and_keeps_a_cluster_that_is_yet_to_
     bank, path = generate_hosts(HOSTS), tmp_path / "nodes.yaml"
     file = with_new_cluster(bank, HOSTS)
     path.write_text(topology_file.dump(file))
-    await retire._record(path, bank.with_retired(1, 3, incarnation=1), 1)
+    await retire._record(path, Mock(topology=bank.with_retired(1, 3, incarnation=1)), 1)
     assert topology_file.parse(path.read_text()) == file.with_retired(1, 3)

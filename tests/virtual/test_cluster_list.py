@@ -11,7 +11,6 @@ from consensus.client.admin_client import AdminClient
 from consensus.client.bank import BankClient
 from consensus.client.errors import OperatorError
 from consensus.client.operations import formation
-from consensus.client.operations.formation import FormationError
 from consensus.client.operations.retirement import retire_drained
 from consensus.client.sealing import Sealing, UnconfirmedError
 from consensus.protocol.seals import Seal
@@ -143,7 +142,7 @@ async def test_init_does_not_form_a_drained_cluster_anew_that_has_lost_its_disks
     await move(bank, 2, 1, 1, "02")
     for node in (4, 5, 6):
         bank.kill(node), bank.wipe(node), bank.start(node)
-    with pytest.raises(FormationError, match=r"cluster 2 have no data.*restore a backup"):
+    with pytest.raises(OperatorError, match=r"cluster 2 have no data.*restore a backup"):
         await init(bank)
 
 
@@ -153,7 +152,7 @@ async def test_a_cluster_that_dies_before_its_first_account_costs_no_payment(ban
     await move(bank, 1, 2, 3)
     await move(bank, 2, 1, 3)
     former = await start_new(bank, 3)
-    with losing("begin", [] if has_begun else [3, 4, 5]), suppress(FormationError):
+    with losing("begin", [] if has_begun else [3, 4, 5]), suppress(OperatorError):
         await init(bank)
     assert await pays(bank)
     for node in (3, 4):
@@ -196,7 +195,7 @@ async def test_no_backup_leaves_out_a_cluster_that_has_had_something(bank, past)
 async def test_an_interrupted_init_adds_its_clusters_when_it_is_repeated(bank, step, is_reset):
     await reset(bank)
     await start_new(bank, 3, 1)
-    with losing(step, [3] if step == "seal" else bank.nodes), pytest.raises(FormationError):
+    with losing(step, [3] if step == "seal" else bank.nodes), pytest.raises(OperatorError):
         await init(bank)
     if is_reset:
         await reset(bank)
@@ -212,7 +211,7 @@ async def test_init_adds_no_cluster_to_a_sealed_bank(bank):
     await start_new(bank, 3)
     with losing("begin", bank.nodes), pytest.raises(UnconfirmedError):
         await reset(bank)
-    with pytest.raises(FormationError, match="unseal"):
+    with pytest.raises(OperatorError, match="unseal"):
         await init(bank)
 
 
@@ -220,7 +219,7 @@ async def test_init_adds_no_cluster_to_a_sealed_bank(bank):
 async def test_init_names_a_new_node_that_is_missing_and_can_wait_for_it(bank):
     await start_new(bank, 3)
     bank.kill(3)
-    with pytest.raises(FormationError, match="node 3 cannot take part"):
+    with pytest.raises(OperatorError, match="node 3 cannot take part"):
         await init(bank)
     forming = asyncio.create_task(formation.form(bank.topology, bank.secret, wait_s=60))
     await asyncio.sleep(15)
@@ -232,7 +231,7 @@ async def test_init_names_a_new_node_that_is_missing_and_can_wait_for_it(bank):
 async def test_two_files_cannot_give_one_id(bank):
     former = await add(bank, 1)
     rival = with_new_cluster(former, ["127.0.0.1"] * 3)
-    with pytest.raises(FormationError, match="id above 2, and its nodes ids above 2"):
+    with pytest.raises(OperatorError, match="id above 2, and its nodes ids above 2"):
         await formation.form(rival, bank.secret)
 
 
@@ -242,7 +241,7 @@ async def test_no_cluster_begins_before_its_addition_counts_and_a_reset_may_drop
     former, stores = await start_new(bank, 1), {}
     for node in (2, 3):
         stores[node], bank.nodes[node]._store_list = bank.nodes[node]._store_list, lambda clusters: None
-    with pytest.raises(FormationError, match="to store it"):
+    with pytest.raises(OperatorError, match="to store it"):
         await init(bank)
     assert (bank.nodes[4].incarnation, len(bank.nodes[1].folder.clusters)) == (0, 2)
     bank.kill(1)
@@ -261,7 +260,7 @@ async def test_no_cluster_begins_before_its_addition_counts_and_a_reset_may_drop
 async def test_a_change_ends_the_tickets_of_a_reset(bank):
     await start_new(bank, 1)
     async with bank.admin() as admin:
-        with losing("enrol", bank.nodes) as lost, pytest.raises(FormationError):
+        with losing("enrol", bank.nodes) as lost, pytest.raises(OperatorError):
             await init(bank)
         sealing = Sealing(await admin.follow(), admin.call, "A reset")
         answers = await sealing.ask()
@@ -276,7 +275,7 @@ async def test_a_change_ends_the_tickets_of_a_reset(bank):
 async def test_a_sealed_node_stores_no_change_until_it_is_freed(bank):
     await start_new(bank, 1)
     async with bank.admin() as admin:
-        with losing("enrol", bank.nodes) as lost, pytest.raises(FormationError):
+        with losing("enrol", bank.nodes) as lost, pytest.raises(OperatorError):
             await init(bank)
         sealing = Sealing(await admin.follow(), admin.call, "A reset")
         await sealing.put_seal(Seal(2, sealing.id), {3: (await sealing.ask())[3]})

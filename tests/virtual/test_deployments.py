@@ -14,8 +14,9 @@ from msgspec.structs import replace as changed
 from consensus.cli import certificates, grow, init, replace, restore, retire, rollout, status
 from consensus.cli.common import topology_edit
 from consensus.cli.common.command import UsageError
+from consensus.client.errors import OperatorError
 from consensus.client.operations import replacement
-from consensus.client.operations.formation import FormationError, form
+from consensus.client.operations.formation import form
 from consensus.client.sealing import Sealing
 from consensus.net import sockets
 from consensus.net.secret import SECRET_VARIABLE
@@ -121,10 +122,10 @@ async def test_status_follows_a_cluster_from_healthy_to_the_loss_of_its_majority
 async def test_status_names_what_a_file_lacks_and_writes_the_present_topology(bank, capsys):
     path, stale = await in_use(bank, lost=[3])
     await run(replace, path, 3, "--port", 7203)
-    assert "replacement of node 3 is only in" in (await shown(path, capsys))[3][-1]
+    assert "replacement of node 3 is only in" in (await shown(path, capsys))[3][0]
     await start_replacement(bank, path, 3)
     code, _, nodes, [advice] = await shown(stale, capsys)
-    assert (code, nodes[3]["port"], nodes[3]["life"]) == (0, 7203, 1) and "node 3 was replaced" in advice
+    assert (code, nodes[3]["port"], nodes[3]["life"]) == (0, 7203, 1) and "replacement of node 3" in advice
     await shown(stale, capsys, "--output", stale)
     assert stale.read_text() == path.read_text() and (await shown(stale, capsys))[3] == []
     for node in (1, 2, 3):
@@ -141,7 +142,9 @@ async def test_a_node_that_its_cluster_cannot_reach_is_no_voter(bank, capsys):
     assert (code, clusters[0], nodes[3]["role"], nodes[3]["lag"]) == (1, ("degraded", 0), "cut off", None)
     with pytest.raises(UsageError, match="node 3: cut off"):
         await run(replace, path, 2)
-    assert await run(rollout, path) == 1 and len(bank.nodes) == 6
+    with pytest.raises(OperatorError, match="node 3 cannot vote"):
+        await run(rollout, path)
+    assert len(bank.nodes) == 6
     assert await run(replace, path, 3) == 0
 
 
@@ -172,6 +175,43 @@ async def test_status_says_if_no_node_knows_where_a_replacement_is(bank, capsys)
         assert "address of node 3" in advice and "--output" not in advice
 
 
+@pytest.mark.parametrize("typo", [1, 3], ids=["leader", "follower"])
+@pytest.mark.parametrize("port", [0, 7203], ids=["in place", "elsewhere"])
+@on_virtual_bank(TWO)
+async def test_a_mistyped_replacement_is_told_of_shown_as_a_plan_and_undone(bank, capsys, typo, port):
+    path, before = await in_use(bank, lost=[6])
+    await run(replace, path, typo, "--port", port)
+    assert f"node {typo} is alive and voting" in capsys.readouterr().err
+    await run(replace, path, 6, "--port", 7206)
+    assert capsys.readouterr().err == ""
+    _, clusters, nodes, advice = await shown(path, capsys)
+    assert (clusters[0], nodes[typo]["votes"], nodes[typo]["life"]) == (("healthy", 1), True, 0)
+    assert f"Node {typo} is alive" in advice[0] and "Start it" in advice[1]
+    with pytest.raises(UsageError, match="plans to replace"):
+        await run(rollout, path)
+    bank.kill(2)
+    await asyncio.sleep(1)
+    code, clusters, _, advice = await shown(path, capsys)
+    assert (code, clusters) == (1, [("degraded", 0)] * 2) and await has_its_data(bank)
+    assert "Start no node" in advice[-1] and str(advice).count("Start") == 1
+    with pytest.raises(UsageError, match="cluster 1 has no majority"):
+        await run(replace, path, 6, "--port", 7306)
+    advice = (await shown(path, capsys, "--output", path))[3]
+    assert path.read_text() == before.read_text() and f"replacement of node {typo}" in advice[1]
+
+
+@on_virtual_bank(TWO)
+async def test_a_replacement_is_no_longer_a_plan_once_a_peer_has_started_with_it(bank, capsys):
+    path, stale = await in_use(bank, lost=[3])
+    await run(replace, path, 3, "--port", 7203)
+    bank.kill(2)
+    start_with(bank, topology_file.load(path), 2)
+    await asyncio.sleep(3)
+    for file in (path, stale):
+        await shown(file, capsys, "--output", file)
+        assert topology_file.load(file).nodes[3].port == 7203
+
+
 # --- replace ---------------------------------------------------------------------------------------
 
 
@@ -190,7 +230,7 @@ async def test_replacing_the_wrong_nodes_is_refused_unless_forced(bank, lost, na
 async def test_a_node_whose_replacement_has_not_started_yet_is_no_voter(bank):
     path, _ = await in_use(bank)
     await run(replace, path, 2)
-    with pytest.raises(UsageError, match="node 2: being replaced"):
+    with pytest.raises(UsageError, match="without nodes 2 and 3"):
         await run(replace, path, 3)
 
 
@@ -309,13 +349,31 @@ async def test_growing_and_retiring_twice_and_from_a_stale_file(bank, capsys):
     assert await init._form_bank(path, 0) == 0 and await has_its_data(bank)
 
 
+@on_virtual_bank(TWO)
+async def test_no_command_marks_a_retirement_whose_history_is_still_being_copied(bank, capsys, monkeypatch):
+    path, _ = await in_use(bank)
+    with monkeypatch.context() as patch:
+        patch.setattr("consensus.node.history_filling.Filling._fill_from", lambda *_: asyncio.sleep(0))
+        with pytest.raises(OperatorError, match="is copying the history"):
+            await run(retire, path, 1, "--into", 2)
+        assert "retire 1 --into 2" in (await shown(path, capsys))[3][-1]
+        with pytest.raises(UsageError, match="has retired"):
+            await run(replace, path, 1)
+        for command, *words in ((replace, 6, "--force"), (grow, "--hosts", "a"), (status, "--output", path)):
+            await run(command, path, *words)
+            assert topology_file.load(path).retired == ()
+    await asyncio.sleep(10)
+    await run(status, path, "--output", path)
+    assert list(topology_file.load(path).cluster_by_id) == [2]
+
+
 @on_virtual_bank(Setup(clusters=1, accounts=10, init=True))
 async def test_init_refuses_hosts_with_other_timeouts(bank):
     await until(lambda: len(bank.nodes) == 3)
     bank.kill(3)
     start_with(bank, changed(bank.topology, timings=Timings(election_max_ms=900)), 3)
     await asyncio.sleep(1)
-    with pytest.raises(FormationError, match="node 3 started with another topology"):
+    with pytest.raises(OperatorError, match="node 3 started with another topology"):
         await form(bank.topology, SECRET)
 
 
@@ -326,7 +384,7 @@ async def test_commands_edit_the_original_and_use_the_clients_certificates(tmp_p
     options = {"topology": path, "output": tmp_path / "hosts", "days": 1}
     assert certificates.main(options) == 0
     assert topology_edit.access(path) == topology_edit.access(copy)
-    await retire._record(topology_edit.original(copy), bank.with_retired(1, 3), 1)
+    await retire._record(topology_edit.original(copy), Mock(topology=bank.with_retired(1, 3)), 1)
     assert certificates.main(options) == 0
     assert list(topology_file.load(copy).cluster_by_id) == [2, 3]
     elsewhere = shutil.copytree(copy.parent, tmp_path / "etc") / copy.name
@@ -382,7 +440,9 @@ async def test_a_rollout_stops_nothing_beside_a_lost_node_and_finds_its_replacem
     (wrong := bank.folder / "wrong.yaml").write_text(topology_file.dump(swapped(bank.topology, 2, 3)))
     before = dict(bank.nodes)
     for file in (path, path, wrong):
-        assert await run(rollout, file) == 1 and bank.nodes == before
+        with pytest.raises(OperatorError, match="cannot vote"):
+            await run(rollout, file)
+        assert bank.nodes == before
     await run(replace, path, 3, "--port", 7203)
     await start_replacement(bank, path, 3)
     manager = asyncio.create_task(restart_stopped_nodes(bank))

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from consensus.backups import restoring
 from consensus.client.admin_client import AdminClient
+from consensus.client.errors import OperatorError
 from consensus.client.operations import formation
 from tests.virtual.bank import on_virtual_bank
 from tests.virtual.test_cluster_list import start_with
@@ -57,7 +58,7 @@ async def test_a_retired_cluster_without_any_disk_becomes_another_bank_and_leave
 @on_virtual_bank(THREE)
 async def test_init_learns_from_a_retired_node_that_an_empty_heir_has_lost_its_data(bank):
     await retire_and_empty(bank, 4)
-    with pytest.raises(formation.FormationError, match=r"cluster 2 have no data.*restore a backup"):
+    with pytest.raises(OperatorError, match=r"cluster 2 have no data.*restore a backup"):
         await formation.form(FIRST, bank.secret)
 
 

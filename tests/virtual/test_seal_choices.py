@@ -13,6 +13,7 @@ import pytest
 from consensus.backups import restoring
 from consensus.cli.replace import with_node_replaced
 from consensus.client.admin_client import AdminClient
+from consensus.client.errors import OperatorError
 from consensus.client.operations import formation
 from consensus.client.sealing import UnconfirmedError
 from consensus.node.runtime import Node
@@ -216,7 +217,7 @@ async def seal_a_cluster_that_only_node_1_lists(bank, accepted_by):
     bank.kill(3), bank.start(4), bank.start(5), bank.start(6)
     await asyncio.sleep(1)
     with mock.patch.object(bank.nodes[2], "_store_list"):
-        with suppress(formation.FormationError):
+        with suppress(OperatorError):
             await formation.form(bank.topology, bank.secret)
         await accept_only_at(bank, accepted_by, restore)
     assert [len(bank.nodes[node].folder.clusters) for node in (1, 2)] == [2, 1]
@@ -244,7 +245,7 @@ async def test_init_names_the_nodes_to_empty_if_a_later_restore_has_left_their_s
     await restore(bank)
     bank.start(1)
     await asyncio.sleep(3)
-    with pytest.raises(formation.FormationError, match="empty nodes 4, 5 and 6"):
+    with pytest.raises(OperatorError, match="empty nodes 4, 5 and 6"):
         await formation.form(bank.topology, bank.secret)
     await lose_disk(bank, 4, 5, 6)
     await formation.form(bank.topology, bank.secret)
@@ -255,7 +256,7 @@ async def test_init_names_the_nodes_to_empty_if_a_later_restore_has_left_their_s
 @on_virtual_bank(replace(THREE, init=True))
 async def test_unseal_says_to_repeat_a_first_init_that_has_sealed_one_node(bank):
     await asyncio.sleep(0.5)
-    with losing("seal", [2, 3]), losing("unseal", bank.nodes), pytest.raises(formation.FormationError):
+    with losing("seal", [2, 3]), losing("unseal", bank.nodes), pytest.raises(OperatorError):
         await formation.form(bank.topology, bank.secret)
     (obstacle,) = await unseal(bank)
     assert "run that command again" in obstacle and "disks" not in obstacle

@@ -266,7 +266,7 @@ async def test_a_slow_init_does_not_erase_the_bank_that_another_has_formed(bank)
     patch = mock.patch.object(AdminClient, "call", call_late)
     await asyncio.sleep(0.5)
     patch.start()
-    with pytest.raises(formation.FormationError):
+    with pytest.raises(OperatorError):
         await formation.form(bank.topology, bank.secret)
     assert await has_kept_the_payment(bank)
 
@@ -323,7 +323,7 @@ async def test_a_reset_that_finds_another_topology_only_after_sealing_takes_its_
 @on_virtual_bank(replace(THREE, init=True))
 async def test_an_empty_node_that_is_sealed_does_not_start_with_another_topology(bank):
     await asyncio.sleep(0.5)
-    with losing("begin", bank.nodes), pytest.raises(formation.FormationError):
+    with losing("begin", bank.nodes), pytest.raises(OperatorError):
         await formation.form(bank.topology, bank.secret)
     bank.kill(1)
     richer = msgspec.structs.replace(bank.topology, initial_balance=1_000)

@@ -5,7 +5,7 @@ import asyncio
 import json
 import os
 import sys
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from pathlib import Path
 from typing import Any, Final
 
@@ -117,9 +117,13 @@ def run(name: str, work: Coroutine[Any, Any, int]) -> int:
     """Return the exit status of ``work``. An expected error becomes one line on stderr."""
     keep_exit_statuses()  # stops ignoring SIGCHLD, so that the exit statuses of children can be read
     signals.hang_up_as_sigterm()
+    return exit_status(name, lambda: asyncio.run(work, loop_factory=uvloop.new_event_loop))
+
+
+def exit_status(name: str, work: Callable[[], int]) -> int:
+    """Like :func:`run`, for a command that needs no event loop."""
     try:
-        with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-            return runner.run(work)
+        return work()
     except (UsageError, TopologyError, FaultError, LoadError, SecretMissingError) as error:
         print_error(name, error)
         return EXIT_USAGE

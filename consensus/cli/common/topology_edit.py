@@ -3,6 +3,7 @@
 People and commands edit only that file. ``certificates`` makes the copies in the folder ``hosts`` beside it.
 """
 
+import argparse
 import asyncio
 import fcntl
 import os
@@ -15,6 +16,8 @@ from msgspec.structs import replace
 
 from consensus import project
 from consensus.cli.common.command import UsageError
+from consensus.client.admin_client import AdminClient
+from consensus.client.operations.retirement import why_needed
 from consensus.files.text import decode_file
 from consensus.net.secret import shared_secret
 from consensus.protocol import topology_file
@@ -27,8 +30,13 @@ from consensus.protocol.topology_hosts import (
     TLS_FOLDER,
     usual_listen_address,
 )
+from consensus.protocol.types import ClusterId
 from consensus.supervisor.folder import write_durably
 from consensus.wording import listed
+
+
+def add_argument(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--topology", type=Path, required=True, metavar="FILE", help="the topology (YAML)")
 
 
 def access(path: Path) -> tuple[Topology, str]:
@@ -53,31 +61,45 @@ def read(path: Path) -> Topology:
     return topology_file.parse(decode_file(path.read_bytes()))
 
 
-def updated(file: Topology, bank: Topology) -> Topology:
-    """``file`` with the clusters and nodes that ``bank`` has now, and with those that it only plans."""
-    planned = [each for each in file.listed if is_unused(each, bank.listed)]
+async def updated(
+    file: Topology, admin: AdminClient, *, with_plans: bool = True, needless: Iterable[ClusterId] = ()
+) -> Topology:
+    """``file`` with the clusters and nodes that the bank has now, and with those that it only plans.
+
+    Once a cluster is marked as retired, its machines get no certificates, and may be switched off. So it gets
+    that mark only if it is known to be ``needless``, or the bank confirms that it is.
+    """
+    bank, marked = admin.topology, {*needless, *(each.id for each in file.retired)}
+    for cluster in bank.retired:
+        if cluster.nodes and cluster.id not in marked and await why_needed(admin, cluster.id):
+            bank = bank.with_retired(cluster.id, heir=0)
     listen = usual_listen_address(file)  # the bank does not know it
-    clusters = [replace(c, nodes=tuple(replace(n, listen=listen) for n in c.nodes)) for c in bank.listed]
-    return file.with_list((*clusters, *planned))
+    bank = bank.with_nodes(replace(node, listen=listen, tls=file.tls) for node in bank.listed_nodes.values())
+    if with_plans:
+        return file.with_list((*bank.listed, *(each for each in file.listed if is_unused(each, bank.listed))))
+    outlived = (node for id, node in bank.listed_nodes.items() if file.nodes.get(id, node).life > node.life)
+    return file.with_list(bank.listed).with_nodes(outlived)
 
 
-def staleness(path: Path, file: Topology, present: Topology) -> str:
-    """Which changes in ``present`` the ``file`` at ``path`` lacks, and how to update it; "" if none."""
-    added = (each for each in present.clusters if each.begins_empty and each.id not in file.listed_by_id)
-    changes = [f"cluster {each.id} was added" for each in added]
-    changes += [f"cluster {each.id} was retired" for each in present.retired if each.id in file.cluster_by_id]
-    replaced = (id for id, node in present.nodes.items() if file.nodes.get(id, node).life < node.life)
-    changes += [f"node {id} was replaced" for id in replaced]
-    if not changes:
-        return ""
+def lack(file: Topology, other: Topology) -> str:
+    """Which changes of ``other`` the topology ``file`` lacks, in words; "" if none."""
+    added = (each.id for each in other.clusters if each.begins_empty and each.id not in file.listed_by_id)
+    retired = (each.id for each in other.retired if each.id in file.cluster_by_id)
+    replaced = (id for id, node in other.nodes.items() if file.nodes.get(id, node).life < node.life)
+    changes = [f"cluster {id}" for id in added]
+    changes += [f"the retirement of cluster {id}" for id in retired]
+    changes += [f"the replacement of node {id}" for id in replaced]
+    return listed(changes) if changes else ""
+
+
+def update_command(path: Path) -> str:
+    """The command that writes what the bank runs into the file ``path``, or into its original."""
     source = project.shell_path(original(path))
-    update = f"{project.command('status')} --topology {source} --output {source}"
-    return f"{project.shell_path(path)} is out of date, since {listed(changes)}. Update {source}: {update}"
+    return f"{project.command('status')} --topology {source} --output {source}"
 
 
 @dataclass
 class Edit:
-    before: Topology
     topology: Topology
 
 
@@ -90,7 +112,7 @@ async def editing(path: Path) -> AsyncIterator[Edit]:
     try:
         await asyncio.to_thread(fcntl.flock, folder_fd, fcntl.LOCK_EX)
         before = read(path)
-        yield (edit := Edit(before, before))
+        yield (edit := Edit(before))
         if (text := topology_file.dump(edit.topology)) != topology_file.dump(before):
             try:
                 write_durably(path, text)

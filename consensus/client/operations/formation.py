@@ -37,18 +37,6 @@ LEADER_WAIT_S: Final = 30.0
 REPLY_TIMEOUT_S: Final = 10.0
 
 
-class FormationError(Exception):
-    """The bank was not formed; the message says why and what to do."""
-
-
-class NodesMissingError(FormationError):
-    """Some nodes have not answered. ``nodes`` names them in words."""
-
-    def __init__(self, nodes: str, message: str) -> None:
-        super().__init__(message)
-        self.nodes = nodes
-
-
 async def form(
     topology: Topology, secret: str, wait_s: float = 0.0, report: Callable[[str], None] = lambda _: None
 ) -> bool:
@@ -57,52 +45,40 @@ async def form(
     It waits up to ``wait_s`` for missing nodes, and tells ``report`` which.
 
     Raises:
-        FormationError: a node does not answer, has another topology, or was restarted during formation; or a
+        OperatorError: a node does not answer, has another topology, or was restarted during formation; or a
             cluster has lost all its data.
     """
     if not topology.init:
-        raise FormationError(
+        raise OperatorError(
             "the topology has no `init: true`, so its nodes start on their own, with --bootstrap"
         )
-    deadline, missing = time.monotonic() + wait_s, ""
+    deadline, reported = time.monotonic() + wait_s, ""
     while True:
         try:
-            return await _try_to_form(topology, secret)
-        except NodesMissingError as error:
+            async with AdminClient(topology, secret) as admin:
+                return await _form(topology, Sealing(topology, admin.call, _title(), REPLY_TIMEOUT_S))
+        except (NoQuorumError, UnconfirmedError) as error:
             if time.monotonic() >= deadline:
                 raise
-            if error.nodes != missing:
-                report(f"waiting for {(missing := error.nodes)}")
+            awaited = numbered("node", error.nodes) if isinstance(error, NoQuorumError) else "a confirmation"
+        if awaited != reported:
+            report(f"waiting for {(reported := awaited)}")
         await asyncio.sleep(RETRY_S)
 
 
-async def wait_for_leaders(topology: Topology, secret: str, clusters: Collection[Cluster]) -> None:
-    """Wait until each of ``clusters`` has a leader. Raises TimeoutError after ``LEADER_WAIT_S``."""
+async def wait_for_leaders(topology: Topology, secret: str, clusters: Collection[Cluster]) -> Topology:
+    """Wait until each of ``clusters`` has a leader, and return the bank's topology."""
+    until_s = time.monotonic() + LEADER_WAIT_S
     async with AdminClient(topology, secret) as admin:
-        try:
-            async with asyncio.timeout(LEADER_WAIT_S):
-                while True:
-                    leaders = leaders_in(await admin.statuses())
-                    if all(admin.topology.heir_of(cluster.id) in leaders for cluster in clusters):
-                        return
-                    await asyncio.sleep(POLL_S)
-        except TimeoutError:
-            raise TimeoutError(
-                f"the bank is formed, but a cluster has had no leader for {LEADER_WAIT_S:g} s; "
-                "the nodes' logs have the reason"
-            ) from None
-
-
-async def _try_to_form(topology: Topology, secret: str) -> bool:
-    async with AdminClient(topology, secret) as admin:
-        try:
-            return await _form(topology, Sealing(topology, admin.call, _title(), REPLY_TIMEOUT_S))
-        except NoQuorumError as error:
-            raise NodesMissingError(numbered("node", error.nodes), str(error)) from error
-        except UnconfirmedError as error:
-            raise NodesMissingError("the nodes to confirm", str(error)) from error
-        except OperatorError as error:
-            raise FormationError(str(error)) from error
+        while time.monotonic() < until_s:
+            leaders = leaders_in(await admin.statuses())
+            if all(admin.topology.heir_of(cluster.id) in leaders for cluster in clusters):
+                return admin.topology
+            await asyncio.sleep(POLL_S)
+    raise TimeoutError(
+        f"the bank is formed, but a cluster has had no leader for {LEADER_WAIT_S:g} s; "
+        "the nodes' logs have the reason"
+    )
 
 
 def _title() -> str:
@@ -123,9 +99,8 @@ async def _form(file: Topology, sealing: Sealing) -> bool:
         while _unformed_cluster(file, sealing, answers) == cluster:
             awaited = await _take_next_step(file, cluster, sealing, answers)
             if time.monotonic() - since_s.setdefault(awaited, time.monotonic()) > REPLY_TIMEOUT_S:
-                raise NodesMissingError(
-                    awaited,
-                    f"cluster {cluster.id} waits for {awaited}; start what is missing, and repeat this",
+                raise UnconfirmedError(
+                    f"cluster {cluster.id} waits for {awaited}; start what is missing, and repeat this"
                 )
             await asyncio.sleep(POLL_S)
             answers = await sealing.ask()
@@ -135,7 +110,7 @@ async def _form(file: Topology, sealing: Sealing) -> bool:
 def _require_same_file(file: Topology, clusters: Iterable[Cluster], answers: Answers) -> None:
     fingerprint = topology_hosts.fingerprint(file)
     if others := [node for each in clusters for node in each.members if answers[node].members != fingerprint]:
-        raise FormationError(
+        raise OperatorError(
             f"{numbered('node', others)} started with another topology; copy the same file to "
             "every host and restart these nodes"
         )
@@ -147,7 +122,7 @@ def _unformed_cluster(file: Topology, sealing: Sealing, answers: Answers) -> Clu
     Clusters that the bank has already listed come before those that are only in the topology ``file``.
 
     Raises:
-        FormationError: a cluster has lost its data, or the file gives an id that the bank has used.
+        OperatorError: a cluster has lost its data, or the file gives an id that the bank has used.
     """
     bank = sealing.topology
     for cluster in bank.clusters:
@@ -158,7 +133,7 @@ def _unformed_cluster(file: Topology, sealing: Sealing, answers: Answers) -> Clu
         if 2 * sum(bool(answer.seal(cluster.enrolled_by)) for answer in own) > len(own):
             return cluster
         if not any(not seal.joins for answer in own for seal in answer.seals):  # they would follow the others
-            raise FormationError(
+            raise OperatorError(
                 f"the nodes of cluster {cluster.id} have no data, but the bank exists: restore a backup. If "
                 "that cluster has never had an account, stop paying and take a new backup first"
             )
@@ -166,7 +141,7 @@ def _unformed_cluster(file: Topology, sealing: Sealing, answers: Answers) -> Clu
         if is_unused(cluster, bank.listed):
             return cluster
         if cluster.members != bank.listed_by_id.get(cluster.id, replace(cluster, nodes=())).members:
-            raise FormationError(
+            raise OperatorError(
                 f"the bank has used the id of cluster {cluster.id}, or that of one of its nodes. In the "
                 f"file, give it an id above {max(bank.listed_by_id)}, and its nodes ids above "
                 f"{max(bank.listed_nodes)}"
@@ -182,7 +157,7 @@ async def _take_next_step(file: Topology, cluster: Cluster, sealing: Sealing, an
     standings = [answers[node] for node in sealing.topology.nodes if node in answers]
     number = max(own.incarnation for own in standings)
     if any(not seal.joins for own in standings for seal in own.seals):  # that command starts all clusters
-        raise FormationError(
+        raise OperatorError(
             f"a reset or a restore has sealed nodes; if it has ended, run `{project.command('unseal')}` first"
         )
     if cluster.enrolled_by:
@@ -192,7 +167,7 @@ async def _take_next_step(file: Topology, cluster: Cluster, sealing: Sealing, an
         return "its nodes to begin"
     sealed = {node for node, answer in answers.items() if not all(seal.joins for seal in answer.seals)}
     if used := [node for node in cluster.members if answers[node].incarnation or node in sealed]:
-        raise FormationError(f"the bank does not list cluster {cluster.id}; empty {numbered('node', used)}")
+        raise OperatorError(f"the bank does not list cluster {cluster.id}; empty {numbered('node', used)}")
     _require_same_file(file, [cluster], answers)
     for seal in answers[cluster.first_leader].seals:
         enrolled = replace(cluster.shared, enrolled_by=seal.id)

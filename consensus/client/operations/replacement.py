@@ -16,33 +16,30 @@ from consensus.protocol.types import ClusterId, NodeId
 from consensus.wording import numbered
 
 
-async def refusal(admin: AdminClient, bank: Survey, nodes: Collection[NodeId]) -> str:
-    """Why ``nodes`` must not be replaced together; "" if they can be."""
+async def refusal(admin: AdminClient, bank: Survey, leaving: Collection[NodeId]) -> str:
+    """Why the nodes ``leaving`` must not be replaced together; "" if they can be."""
     if bank.is_silent:
         return "no node of the bank answers"
-    # A node goes on voting until the replacement that the topology file has planned for it starts.
-    planned = [node.id for node in bank.nodes.values() if bank.topology.nodes[node.id].life > node.life]
-    leaving = {*nodes, *planned}
-    clusters = [each for each in bank.clusters if any(node.id in nodes for node in each.nodes)]
-    for cluster in clusters:
-        if not cluster.has_majority(without=leaving):
-            return _lack_of_voters(cluster, nodes, planned)
+    if retired := [node for each in bank.topology.retired for node in each.members if node in leaving]:
+        return f"the cluster of node {retired[0]} has retired"
+    if reason := lack_of_voters(bank, leaving):
+        return f"{reason}, and would stop for good"
     await check_files(admin)
-    for cluster in clusters:
+    for cluster in bank.clusters_of(leaving):
         if reason := await _loss_of_history(admin, bank, cluster, leaving):
             return reason
     return ""
 
 
-def _lack_of_voters(cluster: ClusterCondition, nodes: Collection[NodeId], planned: list[NodeId]) -> str:
-    reasons = [
-        f"node {node.id}: {'being replaced' if node.id in planned else node.role}"
-        for node in cluster.nodes
-        if node.id not in nodes and (node.id in planned or not node.is_intact)
-    ]
-    named = numbered("node", (node.id for node in cluster.nodes if node.id in nodes))
-    details = f" ({', '.join(reasons)})" if reasons else ""
-    return f"cluster {cluster.id} has no majority of voters without {named}{details}, and would stop for good"
+def lack_of_voters(bank: Survey, leaving: Collection[NodeId]) -> str:
+    """Which cluster cannot do without those of its nodes that are ``leaving``, in words; "" if all can."""
+    for cluster in bank.clusters_of(leaving):
+        if not cluster.has_majority(without=leaving):
+            named = numbered("node", (node.id for node in cluster.nodes if node.id in leaving))
+            unfit = [node for node in cluster.nodes if node.id not in leaving and not node.is_intact]
+            details = "".join(f" (node {node.id}: {node.role})" for node in unfit)
+            return f"cluster {cluster.id} has no majority of voters without {named}{details}"
+    return ""
 
 
 async def _loss_of_history(

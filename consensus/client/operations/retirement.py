@@ -7,6 +7,7 @@ at any point and repeated. Each raises :class:`OperatorError` if it waits too lo
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Any, Final
 
 import msgspec
@@ -77,26 +78,27 @@ async def retire_drained(
 
 
 async def until_needless(admin: AdminClient, cluster: ClusterId, report: Report = lambda _: None) -> None:
-    """Wait until the nodes of the retired ``cluster`` may be switched off.
+    """Wait until the nodes of the retired ``cluster`` may be switched off."""
+    await _repeat(partial(why_needed, admin, cluster), report)
+
+
+async def why_needed(admin: AdminClient, cluster: ClusterId) -> str:
+    """Why the nodes of the retired ``cluster`` must keep running; "" if they may be switched off.
 
     Its heir must have copied its history, and every cluster must have stored the retirement. Otherwise a
     reset could undo the retirement, or a cluster could be left knowing only nodes that are switched off.
     """
+    topology = admin.topology
+    if (heir := topology.heir_of(cluster)) == cluster:
+        raise OperatorError(f"cluster {cluster} serves again, since the bank was reset or restored")
+    for each in topology.clusters:
+        replies = await _ask_members(admin, each.id, "standing")
+        standings = msgspec.convert(replies, dict[int, seals.Standing])
+        if not standings or not seals.counts(topology.listed_by_id[cluster], each.members, standings):
+            return f"too few nodes of cluster {each.id} have stored that cluster {cluster} is retired"
+    from consensus.client.history import copies_filled  # it loads NumPy, which most starts need not
 
-    async def what_is_missing() -> str:
-        topology = admin.topology
-        if (heir := topology.heir_of(cluster)) == cluster:
-            raise OperatorError(f"cluster {cluster} serves again, since the bank was reset or restored")
-        for each in topology.clusters:
-            replies = await _ask_members(admin, each.id, "standing")
-            standings = msgspec.convert(replies, dict[int, seals.Standing])
-            if not standings or not seals.counts(topology.listed_by_id[cluster], each.members, standings):
-                return f"too few nodes of cluster {each.id} have stored that cluster {cluster} is retired"
-        from consensus.client.history import copies_filled  # it loads NumPy, which most starts need not
-
-        return await copies_filled(admin.ask_one, topology, heir)
-
-    await _repeat(what_is_missing, report)
+    return await copies_filled(admin.ask_one, topology, heir)
 
 
 async def _ask_members(admin: AdminClient, cluster: ClusterId, command: str, **args: int) -> dict[int, Any]:

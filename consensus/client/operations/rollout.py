@@ -8,6 +8,7 @@ majority. Leaders are restarted last, so each cluster changes its leader only on
 import asyncio
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Final
 
 from consensus.client.admin_client import AdminClient, leaders_in
@@ -26,63 +27,42 @@ Under load the other nodes keep advancing, so the lag may never reach 0.
 """
 
 
-class RolloutError(Exception):
-    """The rolling restart has stopped; the message says at which node and what to do."""
-
-
 async def rollout(
-    admin: AdminClient,
-    report: Callable[[str], None],
-    restart_timeout_s: float = RESTART_TIMEOUT_S,
+    admin: AdminClient, report: Callable[[str], None], restart_timeout_s: float = RESTART_TIMEOUT_S
 ) -> None:
-    """Restart every node. After a failure, it is safe to call this function again.
+    """Restart every node, and ``report`` each. After a failure, it is safe to call this function again.
 
-    ``report`` is called with a line of progress before each restart.
-
-    Raises:
-        RolloutError: a node is down, or did not come back.
-        BankBusyError: another operator's command is using the bank.
+    Raises OperatorError if a node is down or does not come back, or if another command is using the bank.
     """
     async with admin.exclusive(TITLE):
-        await _restart_all(admin, report, restart_timeout_s)
-
-
-async def _restart_all(admin: AdminClient, report: Callable[[str], None], restart_timeout_s: float) -> None:
-    bank = await _require_all_voting(admin)
-    leaders = {cluster.leader for cluster in bank.clusters}
-    restart_order = sorted(bank.nodes, key=lambda node: (node in leaders, node))
-    for number, node in enumerate(restart_order, 1):
-        await _require_all_voting(admin)
-        report(f"node {node} restarts ({number} of {len(restart_order)})")
-        async with admin.exclusive(TITLE):  # the nodes that have restarted are claimed again
-            stopped_at = time.monotonic()
-            await _stop_node(admin, node)
-        try:
-            async with asyncio.timeout(restart_timeout_s):
-                await _wait_until_restarted(admin, node, stopped_at)
-        except TimeoutError:
-            raise RolloutError(
-                f"node {node} has not come back within {restart_timeout_s:g} s, and no further node was "
-                "restarted. Its log has the reason; its service manager must restart it even after exit "
-                "status 0"
-            ) from None
+        bank = await _require_all_voting(admin)
+        leaders = {cluster.leader for cluster in bank.clusters}
+        restart_order = sorted(bank.nodes, key=lambda node: (node in leaders, node))
+        for number, node in enumerate(restart_order, 1):
+            await _require_all_voting(admin)
+            report(f"node {node} restarts ({number} of {len(restart_order)})")
+            async with admin.exclusive(TITLE):  # the nodes that have restarted are claimed again
+                stopped_at = time.monotonic()
+                with suppress(ConnectionError):  # the node may exit before it sends its reply
+                    await admin.call(node, "stop")
+            try:
+                await asyncio.wait_for(_wait_until_restarted(admin, node, stopped_at), restart_timeout_s)
+            except TimeoutError:
+                raise OperatorError(
+                    f"node {node} has not come back within {restart_timeout_s:g} s, and no further node was "
+                    "restarted. Its log has the reason; its service manager must restart it even after exit "
+                    "status 0"
+                ) from None
 
 
 async def _require_all_voting(admin: AdminClient) -> Survey:
     """While a node does not vote, restarting another could leave a cluster without a majority."""
     bank = await survey(admin)
     if others := [node.id for node in bank.nodes.values() if not node.votes]:
-        raise RolloutError(
+        raise OperatorError(
             f"{numbered('node', others)} cannot vote now; restarting others could stop the bank"
         )
     return bank
-
-
-async def _stop_node(admin: AdminClient, node: NodeId) -> None:
-    try:
-        await admin.call(node, "stop")
-    except ConnectionError:
-        return  # the node may exit before it sends its reply
 
 
 async def _wait_until_restarted(admin: AdminClient, node: NodeId, stopped_at: float) -> None:

@@ -29,7 +29,7 @@ class NodeState(msgspec.Struct, frozen=True):
     host: str
     port: int
     life: int
-    """The highest life that the bank knows of it. The topology file may plan a later one."""
+    """The highest life that the bank knows of it."""
     role: str = "down"
     votes: bool = False
     is_intact: bool = False
@@ -72,6 +72,13 @@ class Survey(NamedTuple):
         states = {cluster.state for cluster in self.clusters}
         return "stopped" if "stopped" in states else "degraded" if "degraded" in states else "healthy"
 
+    def clusters_of(self, nodes: Collection[NodeId]) -> list[ClusterCondition]:
+        return [each for each in self.clusters if any(node.id in nodes for node in each.nodes)]
+
+    def planned_in(self, file: Topology) -> set[NodeId]:
+        """The nodes for which ``file`` plans a replacement. Any node that starts with it evicts them."""
+        return {id for id, node in self.nodes.items() if file.nodes.get(id, node).life > node.life}
+
 
 async def survey(admin: AdminClient) -> Survey:
     """Raises OperatorError or SecretError if the nodes have another protocol or secret."""
@@ -98,7 +105,7 @@ async def _ask_nodes(admin: AdminClient) -> Survey:
     leaders, clusters = leaders_in(statuses), []
 
     def state_of(node: Node, leader: NodeId) -> NodeState:
-        life = max((each["lives"].get(str(node.id), 0) for each in statuses.values()), default=0)
+        life = max([node.life, *(each["lives"].get(str(node.id), 0) for each in statuses.values())])
         if node.id in statuses:
             state = _answering(node, life, statuses[node.id], admin.bank)
             if leader and state.role == "candidate":

@@ -10,7 +10,8 @@ from random import Random
 from typing import Final
 
 from consensus.client.rest import RestApi
-from consensus.supervisor.launcher import SECRET_VARIABLE, LocalBank, StartError
+from consensus.net.secret import SECRET_VARIABLE
+from consensus.supervisor.launcher import LocalBank, StartError
 from consensus.supervisor.supervisor import Site, site_command, site_environment
 from consensus.supervisor.temporary_bank import without_settings
 from consensus.verification.nemesis.faults import DATABASE, SITE, Injected, Undo

@@ -148,7 +148,7 @@ class Command(LightCommand):
         ambient = {None: "fresh", True: "on", False: "off"}[options["ambient"]]
         site = _describe_site_process(bank.folder, options["host"], options["port"], connect_host, ambient)
         if options.get("socket"):
-            site.command += ["--socket", str(options["socket"].absolute())]
+            site = site._replace(command=[*site.command, "--socket", str(options["socket"].absolute())])
         return Supervisor(bank, site, report=self._report, topology_file=options["config"])
 
     def _announce(self, topology: Topology, folder: DataFolder, url: str, *, open_browser: bool) -> None:
