@@ -7,14 +7,11 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 import msgspec
-from hdrh.histogram import HdrHistogram
 
 from consensus.client.results import ABORTED, COMMITTED, UNKNOWN, ReadValues, TxResult
 from consensus.percentiles import rank
 
-LATENCY_US_MAX: Final = 600_000_000
 BIN_S: Final = 0.1
-_SIGNIFICANT_DIGITS: Final = 3
 _PERCENTILES: Final = (("p50", 50.0), ("p95", 95.0), ("p99", 99.0), ("p999", 99.9))
 PLOTTED_PERCENTILES: Final = (
     *map(float, range(0, 90, 5)), *map(float, range(90, 99)),
@@ -108,12 +105,6 @@ class Latencies:
                 cumulative_count += counts[latency_us]
             values_ms.append(latency_us / 1e3)
         return values_ms
-
-    def histogram(self) -> HdrHistogram:
-        histogram = HdrHistogram(1, LATENCY_US_MAX, _SIGNIFICANT_DIGITS)
-        for latency_us, count in self.counts.items():
-            histogram.record_value(min(max(latency_us, 1), LATENCY_US_MAX), count)
-        return histogram
 
     def report(self) -> dict[str, float | None]:
         total = self.count
