@@ -21,7 +21,7 @@ from consensus.core.step_io import Input, InputGroup, Persisted, Receive, Recove
 from consensus.protocol.codec import decode_frame, encode, frame
 from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.client import Open, Opened, Refused, Replies, Submit
-from consensus.protocol.messages.entries import CONVOY_LEVEL, Item
+from consensus.protocol.messages.entries import Item
 from consensus.protocol.topology import Topology
 from consensus.protocol.topology_file import generate
 from consensus.protocol.types import ClusterId, NodeId
@@ -150,7 +150,7 @@ class Bench:
             inputs: list[Input] = [Receive(sender, decode_frame(data)[1]) for sender, data in inbox[node]]
             if requests[node]:
                 data = frame(INCARNATION, map(encode, requests[node]), len(requests[node]))
-                inputs.append(Requests(CONNECTION, decode_frame(data)[1], CONVOY_LEVEL))
+                inputs.append(Requests(CONNECTION, decode_frame(data)[1]))
             if inputs:
                 self._step(node, replica, InputGroup(inputs), outgoing)
             if replica.wake_at_us <= self.now_us:

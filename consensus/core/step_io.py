@@ -16,7 +16,6 @@ from typing import Any, Protocol
 import msgspec
 
 from consensus.protocol.messages.base import Message
-from consensus.protocol.messages.bulk import PACKED_LEVEL
 from consensus.protocol.messages.entries import Enrol
 from consensus.protocol.messages.records import Record
 from consensus.protocol.messages.rows import Row
@@ -60,16 +59,10 @@ class Receive(msgspec.Struct, frozen=True, gc=False):
 
 
 class Requests(msgspec.Struct, frozen=True, gc=False):
-    """The messages of one network frame from a client. ``connection`` is the id of its connection.
-
-    ``bank_level`` is the highest feature level (docs/upgrading.md) of the entries that the replica may
-    propose. The default is too low for convoys, so that a simulated bank such as the sandbox shows plain
-    two-phase commit.
-    """
+    """The messages of one network frame from a client. ``connection`` is the id of its connection."""
 
     connection: int
     messages: list[Any]
-    bank_level: int = PACKED_LEVEL
 
 
 class Disconnected(msgspec.Struct, frozen=True, gc=False):

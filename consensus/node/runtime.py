@@ -50,7 +50,7 @@ from consensus.protocol.messages.client import (
     Replies,
     Submit,
 )
-from consensus.protocol.messages.control import FEATURE_LEVEL, Place, Welcome
+from consensus.protocol.messages.control import Place, Welcome
 from consensus.protocol.messages.paxos import LearnerReply, PreVote
 from consensus.protocol.seals import Role, Seal, Standing, role_in, with_withdrawal
 from consensus.protocol.topology import Node as Address
@@ -553,7 +553,7 @@ class Node:
                 self.access.read(message.items, now_us)
                 if self.telemetry.level >= 1:
                     self.telemetry.messages.reads.asked(connection, message)
-        self.engine.enqueue(Requests(connection, messages, FEATURE_LEVEL))
+        self.engine.enqueue(Requests(connection, messages))
 
     def _refuse_reads(self, connection: int, messages: list[Any], now_us: int) -> list[Any]:
         """Refuse the reads among ``messages`` with ``NOT_LEADER``, and return the other messages."""

@@ -9,7 +9,6 @@ from consensus.core.bank.migration_rules import session_chunks
 from consensus.core.bank.sessions import unpack
 from consensus.core.step_io import Move, Requests
 from consensus.protocol.messages.client import Open
-from consensus.protocol.messages.control import FEATURE_LEVEL
 from consensus.protocol.messages.entries import MovePrepare
 from consensus.simulation.small_limits import SESSION_LIMIT_NAMES
 from tests.core.bank.batches import apply, copy_of
@@ -66,7 +65,7 @@ async def test_a_retry_at_the_new_owner_does_not_repeat_what_the_former_has_forg
     paying = bank.process("payer").spawn(pay())
     await until(lambda: state_of(bank, 2).accounts[21].balance == 70)
     for number in range(others):  # a real client would open its session in cluster 1 too
-        step(bank, 2, Requests(0, [Open(number.to_bytes(16))], FEATURE_LEVEL))
+        step(bank, 2, Requests(0, [Open(number.to_bytes(16))]))
         await asyncio.sleep(0.01)
     await move(bank, 21, 2, 1)
     result = await paying

@@ -27,7 +27,6 @@ class Log:
         self.watermark = truncated
         self.last = truncated
         """Highest slot with a value."""
-        self.size_bytes = 0
         self._entries: dict[Slot, LogEntry] = {}
 
     def get(self, slot: Slot) -> LogEntry | None:
@@ -42,7 +41,6 @@ class Log:
             assert entry.value == value, f"slot {slot}: a second value accepted over the chosen one"
             entry.ballot = max(entry.ballot, ballot)
         else:
-            self.size_bytes += len(value) - len(entry.value)
             entry.ballot, entry.value = ballot, value
 
     def learn(self, slot: Slot, ballot: Ballot, value: bytes) -> bool:
@@ -56,7 +54,6 @@ class Log:
         if entry.chosen:
             assert entry.value == value, f"slot {slot}: two values chosen"
             return False
-        self.size_bytes += len(value) - len(entry.value)
         entry.ballot, entry.value, entry.chosen = ballot, value, True
         return True
 
@@ -83,9 +80,7 @@ class Log:
 
     def truncate(self, up_to: Slot) -> None:
         for slot in range(self.truncated + 1, min(up_to, self.last) + 1):
-            entry = self._entries.pop(slot, None)
-            if entry is not None:
-                self.size_bytes -= len(entry.value)
+            self._entries.pop(slot, None)
         self.truncated = max(self.truncated, up_to)
 
     def truncation_point(self, slot: Slot, slots_max: int, bytes_max: int) -> Slot:
@@ -114,6 +109,5 @@ class Log:
     def _insert(self, slot: Slot, entry: LogEntry) -> None:
         assert slot > self.truncated, f"slot {slot} is truncated, like all up to {self.truncated}"
         self._entries[slot] = entry
-        self.size_bytes += len(entry.value)
         if slot > self.last:
             self.last = slot

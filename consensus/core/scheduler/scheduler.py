@@ -83,7 +83,7 @@ class Scheduler(LockTable):
     def __init__(
         self, ctx: Context, groups: Groups, state: Callable[[], BankState], coordinator: Coordinating
     ) -> None:
-        self._ctx, self._groups, self._coordinator = ctx, groups, coordinator
+        self._ctx, self._coordinator = ctx, coordinator
         self._lock_wait_us = int(ctx.topology.timings.lock_wait_ms * 1000)
         self._lines, self._ages, self._notices = Lines(), Ages(ctx), Notices(ctx, groups)
         self._repeat_us = min(ctx.resend_us, ctx.vote_timeout_us // 4)

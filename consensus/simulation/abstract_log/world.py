@@ -46,7 +46,6 @@ from consensus.simulation.config import topology_of
 
 OUTSIDE: Final = 0
 """Stands for the client and the operator, where a cluster's id is expected."""
-EVERY_FEATURE: Final = 1_000
 
 
 class Told(msgspec.Struct, frozen=True):
@@ -403,5 +402,5 @@ class World:
         if isinstance(content, Move | Wake | Retire | Retirement | EvictSessions):
             return content
         if source == OUTSIDE:
-            return Requests(CONNECTION, [content], EVERY_FEATURE)
+            return Requests(CONNECTION, [content])
         return Receive(self.topology.cluster_by_id[source].first_leader, [content])

@@ -43,7 +43,6 @@ def test_higher_ballot_replaces_an_accepted_value() -> None:
     log.accept(1, B2, b"newer")
     entry = log.get(1)
     assert entry is not None and (entry.ballot, entry.value, entry.chosen) == (B2, b"newer", False)
-    assert log.size_bytes == 5
 
 
 def test_a_second_chosen_value_stops_the_node() -> None:
@@ -72,14 +71,13 @@ def test_learned_value_replaces_an_accepted_value() -> None:
     assert log.learn(1, B2, b"chosen")
     entry = log.get(1)
     assert entry is not None and (entry.ballot, entry.value, entry.chosen) == (B2, b"chosen", True)
-    assert log.size_bytes == len(b"chosen")
 
 
 def test_truncate_drops_slots_up_to_the_floor_and_never_lowers_the_floor() -> None:
     log = chosen_log(5)
     log.truncate(3)
     assert [log.get(slot) is None for slot in range(1, 6)] == [True, True, True, False, False]
-    assert (log.truncated, log.watermark, log.last, log.size_bytes) == (3, 5, 5, 8)
+    assert (log.truncated, log.watermark, log.last) == (3, 5, 5)
     log.truncate(1)
     assert log.truncated == 3
     assert not log.learn(3, B1, b"late"), "a truncated slot is not learned"
@@ -94,7 +92,7 @@ def test_jump_truncates_to_the_snapshot_and_advances_over_later_chosen_slots() -
     log.learn(13, B1, b"later")
     log.jump(10)
     assert (log.truncated, log.watermark, log.last) == (10, 11, 13)
-    assert log.get(8) is None and log.size_bytes == len(b"next") + len(b"later")
+    assert [slot for slot in range(15) if log.get(slot) is not None] == [11, 13]
     with pytest.raises(AssertionError, match="older than the watermark"):
         log.jump(11)
 
@@ -102,7 +100,7 @@ def test_jump_truncates_to_the_snapshot_and_advances_over_later_chosen_slots() -
 def test_jump_beyond_all_entries_also_moves_the_last_slot() -> None:
     log = chosen_log(2)
     log.jump(10)
-    assert (log.truncated, log.watermark, log.last, log.size_bytes) == (10, 10, 10, 0)
+    assert (log.truncated, log.watermark, log.last) == (10, 10, 10)
 
 
 def test_gap_ends_before_the_next_chosen_slot() -> None:
@@ -189,7 +187,6 @@ class AnyHistory(RuleBasedStateMachine):
         log = self.log
         held = {s: (e.value, e.chosen) for s in range(log.last + 3) if (e := log.get(s)) is not None}
         assert held == self.held
-        assert log.size_bytes == sum(len(value) for value, _ in self.held.values())
 
     @invariant()
     def truncated_watermark_and_last_never_go_back(self) -> None:
