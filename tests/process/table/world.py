@@ -46,9 +46,12 @@ async def eventually(check: Callable[[], Awaitable[Any]]) -> Any:
         await asyncio.sleep(0.1)
 
 
+def patient(topology: Topology) -> Topology:
+    return replace(topology, timings=replace(topology.timings, twopc_ms=50_000, client_deadline_ms=60_000))
+
+
 def write_patient(topology: Topology, path: Path) -> Path:
-    timings = replace(topology.timings, twopc_ms=50_000, client_deadline_ms=60_000)
-    path.write_text(topology_file.dump(replace(topology, timings=timings)), encoding="utf-8")
+    path.write_text(topology_file.dump(patient(topology)), encoding="utf-8")
     return path
 
 
@@ -216,7 +219,7 @@ class World:
         new_ports = [node.port for node in self.bank.topology.nodes.values()] + ports.free_ports(1)
         self._adopt(topology_file.with_ports(grown, new_ports))
         self.bank.spawn(max(grown.nodes))
-        await formation.form(self.bank.topology, self.bank.secret, WAIT_S)
+        await formation.form(patient(self.bank.topology), self.bank.secret, WAIT_S)
         self._adopt(replace(self.bank.topology, init=False))
         await self.ready()
 
