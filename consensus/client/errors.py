@@ -103,9 +103,9 @@ class ReadError(ClientError):
         values: the result of the failed read, whose ``reason`` says why it failed.
     """
 
-    def __init__(self, cause: str, values: ReadValues, advice: str = "read again") -> None:
-        self.cause, self.values = cause, values
-        super().__init__(f"{cause}; {advice}")
+    def __init__(self, text: str, values: ReadValues, advice: str = "read again") -> None:
+        self.cause, self.values = text, values
+        super().__init__(f"{text}; {advice}")
 
 
 class HistoryError(ClientError):
