@@ -137,8 +137,8 @@ class Sealing:
                 f"({difference(answers[misfits[0]].shape, shape)}); give both the bank's present file"
             )
         for answer in answers.values():
-            for lives in (answer.lives, *(seal.lives for seal in answer.seals)):
-                self._lives |= Counter(dict(lives))  # keeps the higher life
+            for lives in (answer.lives, *(dict(seal.lives) for seal in answer.seals)):
+                self._lives |= Counter(lives)  # keeps the higher life
         for node in [node for node in answers if answers[node].lives.get(node, 0) < self._lives[node]]:
             self._reasons[node] = "it was replaced"
             del answers[node]

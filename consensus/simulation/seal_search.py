@@ -81,7 +81,7 @@ class Scope(NamedTuple):
 
 
 SCOPES: Final = {
-    "two-resets": Scope((_THREE,), ("reset", "reset"), losses=0),
+    "two-resets": Scope((_THREE,), ("reset", "reset")),
     "reset-of-two-clusters": Scope((_THREE, (_VOTER,)), ("reset",)),
     "reset-of-five": Scope(((_VOTER,) * 5,), ("reset",)),
     "reset-withdrawn": Scope((_THREE,), ("reset", "unseal")),

@@ -9,7 +9,9 @@ from consensus.simulation.breadth_first import Step
 from consensus.simulation.seal_search import SAFEGUARDS, SCOPES, Scope, SealSearch
 from consensus.simulation.small_world import ViolationError
 
+pytestmark = pytest.mark.timeout(900)  # a search takes minutes on a busy machine
 QUICK = ("reset-of-five", "reset-of-two-clusters", "lost-disks")
+LARGE = ("two-unseals", "reset-withdrawn", "seal-of-0.12")
 SLOW = ("confirm", "promise", "vote-ticket")
 ERASED, OPPOSITE, STOPPED = "which will be erased", "would propose the opposite", "stays stopped"
 WITHDRAWN = "whose seal is withdrawn"
@@ -83,6 +85,31 @@ def one_cluster_chooses_to_begin(choice, acceptors, accepted_by):
     return any(2 * len(set(members) & set(accepted_by)) > len(members) for members in acceptors)
 
 
+def a_promise_is_not_kept(own, *given):
+    return with_vote(replace(own, seal_votes=tuple(replace(v, promised=0) for v in own.seal_votes)), *given)
+
+
+def a_minority_proposes_to_begin(*given):
+    return proposal(*given) or "begin"
+
+
+def a_number_overlooks_seals(standings, above):
+    return next_number([replace(own, seals=(), seal_votes=()) for own in standings], above)
+
+
+def a_known_choice_is_overlooked(seal, standings):
+    return None
+
+
+def a_withdrawn_seal_may_begin(own, *given):
+    return role_in(replace(own, seal_votes=tuple(v for v in own.seal_votes if not v.is_withdrawn)), *given)
+
+
+def a_node_votes_on_a_withdrawn_seal(own, seal, *given):
+    forgetful = replace(own, seal_votes=tuple(replace(v, is_withdrawn=False) for v in own.seal_votes))
+    return with_vote(forgetful, seal, *given)
+
+
 def a_vote_is_not_final(own, seal, *given):
     return with_vote(own, replace(seal, is_voted_on=True), *given)
 
@@ -95,22 +122,30 @@ def holders_count_although_a_node_is_silent(seal, acceptors, standings):
     return [node for node, own in standings.items() if own.is_acceptor_of(seal)]
 
 
-@pytest.mark.long
+RULES = [
+    ("role_in", a_latecomer_is_a_learner, "lost-disks", STOPPED),
+    ("role_in", every_node_begins_as_a_voter, "reset-of-five", "again, without its votes"),
+    ("role_in", a_later_seal_is_overlooked, "reset-over-a-seal", ERASED),
+    ("is_quorum", a_learner_counts_towards_a_quorum, "reset-over-a-seal", ""),
+    ("Standing.is_acceptor_of", a_learner_votes_without_the_seal, "lost-disks", OPPOSITE),
+    ("with_withdrawal", a_withdrawal_is_not_stored, "lost-disks", OPPOSITE),
+    ("proposal", the_ballots_of_votes_are_ignored, "lost-disks", OPPOSITE),
+    ("is_chosen", one_cluster_chooses_to_begin, "reset-of-two-clusters", OPPOSITE),
+    ("with_vote", a_promise_is_not_kept, "reset-withdrawn", OPPOSITE),
+    ("proposal", a_minority_proposes_to_begin, "lost-disks", OPPOSITE),
+    ("next_number", a_number_overlooks_seals, "reset-over-a-seal", "two commands begin"),
+    ("known_choice", a_known_choice_is_overlooked, "lost-disks", STOPPED),
+    ("role_in", a_withdrawn_seal_may_begin, "seal-of-0.12", WITHDRAWN),
+    ("with_vote", a_node_votes_on_a_withdrawn_seal, "two-unseals", ""),
+    ("with_vote", a_vote_is_not_final, "seal-of-0.12", WITHDRAWN),
+    ("is_round_valid", a_majority_withdraws_an_old_seal, "seal-of-0.12", WITHDRAWN),
+    ("to_ask", holders_count_although_a_node_is_silent, "seal-of-0.12", WITHDRAWN),
+]
+
+
 @pytest.mark.parametrize(
     ("rule", "mutation", "scope", "violation"),
-    [
-        ("role_in", a_latecomer_is_a_learner, "lost-disks", STOPPED),
-        ("role_in", every_node_begins_as_a_voter, "reset-of-five", "again, without its votes"),
-        ("role_in", a_later_seal_is_overlooked, "reset-over-a-seal", ERASED),
-        ("is_quorum", a_learner_counts_towards_a_quorum, "reset-over-a-seal", ""),
-        ("Standing.is_acceptor_of", a_learner_votes_without_the_seal, "lost-disks", OPPOSITE),
-        ("with_withdrawal", a_withdrawal_is_not_stored, "lost-disks", OPPOSITE),
-        ("proposal", the_ballots_of_votes_are_ignored, "lost-disks", OPPOSITE),
-        ("is_chosen", one_cluster_chooses_to_begin, "reset-of-two-clusters", OPPOSITE),
-        ("with_vote", a_vote_is_not_final, "seal-of-0.12", WITHDRAWN),
-        ("is_round_valid", a_majority_withdraws_an_old_seal, "seal-of-0.12", WITHDRAWN),
-        ("to_ask", holders_count_although_a_node_is_silent, "seal-of-0.12", WITHDRAWN),
-    ],
+    [pytest.param(*row, marks=pytest.mark.deep if row[2] in LARGE else pytest.mark.long) for row in RULES],
 )
 def test_each_rule_is_needed(rule, mutation, scope, violation, monkeypatch):
     monkeypatch.setattr(f"{seals.__name__}.{rule}", mutation)
