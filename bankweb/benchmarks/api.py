@@ -179,11 +179,6 @@ def merge_parameters(properties: PropertyFile, explicit_fields: Mapping[str, Any
     return parameters
 
 
-async def queue_benchmark(body: dict[str, Any], actor: str) -> Benchmark:
-    row, _ = await queue_with_cautions(body, actor)
-    return row
-
-
 async def queue_with_cautions(body: dict[str, Any], actor: str) -> tuple[Benchmark, outlook.Cautions]:
     """Validate and queue a run. Returns its row, and any warnings about what it will do on the live bank."""
     parameters, bank = await asyncio.to_thread(validate_request, body)

@@ -10,7 +10,7 @@ from django.http import HttpRequest, HttpResponse
 from drf_spectacular.types import OpenApiTypes
 
 from bankweb.benchmarks import replays
-from bankweb.benchmarks.api import queue_benchmark
+from bankweb.benchmarks.api import queue_with_cautions
 from bankweb.benchmarks.models import Benchmark, records
 from bankweb.benchmarks.schemas import NAME_MAX
 from bankweb.rest.problems import Problem
@@ -31,7 +31,8 @@ async def begin_epochs(data: bytes, file_name: str, actor: str, **parameters: An
     """
     stored_name, trace = await asyncio.to_thread(replays.store_data, data, parameters)
     body = {"name": file_name[:NAME_MAX], "epochs": min(EPOCHS, trace.transfers), **parameters}
-    return await queue_benchmark(body | {"replay": stored_name}, actor)
+    row, _ = await queue_with_cautions(body | {"replay": stored_name}, actor)
+    return row
 
 
 def record_of(benchmark: int) -> Record | None:

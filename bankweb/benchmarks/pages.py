@@ -284,7 +284,7 @@ async def _redistribute(request: HttpRequest) -> HttpResponse:
 
 async def _start_pair(request: HttpRequest) -> HttpResponse:
     try:
-        rows = [await api.queue_benchmark(dict(body), actor_of(request)) for body in FIRST_PAIR]
+        rows = [await _queue(request, dict(body)) for body in FIRST_PAIR]
     except Problem as problem:
         messages.error(request, problem.detail)
         return redirect("benchmarks")

@@ -135,8 +135,4 @@ def check(parameters: dict[str, Any]) -> None:
     """Raise Problem (400) if the request sets a parameter that the file already determines."""
     for name in ("preset", "rate", "duration", "mix", "read_only", "cross_shard", "sweep"):
         if name in parameters:
-            raise Problem(
-                "invalid",
-                f"{name}: the file to replay decides the transfers and their times; leave it out",
-                name,
-            )
+            raise invalid(name, "the file to replay decides the transfers and their times; leave it out")

@@ -270,15 +270,12 @@ def file_with_unknown_columns(
     """The file whose columns the user must assign by hand; None if ``problem`` is about something else."""
     if "columns" not in problem.extra:
         return None
-    stored_name = problem.extra["replay"]
-    column_names = problem.extra["columns"]
-    detected_columns = problem.extra["found"]
     name = (name or form_data.get("file_name") or "the file")[:NAME_MAX]
     return TransferFile(
         name,
-        stored_name,
+        problem.extra["replay"],
         is_new=True,
-        names=column_names,
-        found=detected_columns,
+        names=problem.extra["columns"],
+        found=problem.extra["found"],
         chosen=chosen_columns(form_data),
     )

@@ -5,7 +5,6 @@ from typing import Any, Final
 
 from django import forms
 
-from bankweb.lab.models import SIMULATION, VERIFY
 from bankweb.lab.schemas import NUMBER_LIMITS
 from consensus.simulation.scenarios import SCENARIOS
 from consensus.verification.nemesis.faults import ALL_KINDS as ALL_FAULT_KINDS
@@ -59,10 +58,6 @@ class SimulationForm(forms.Form):
         except json.JSONDecodeError as error:
             raise forms.ValidationError(f"is not valid JSON: {error}") from error
 
-    def body(self) -> dict[str, Any]:
-        fields = {name: value for name, value in self.cleaned_data.items() if value not in ("", None)}
-        return {"kind": SIMULATION, **fields}
-
 
 class VerifyForm(forms.Form):
     duration = _number_field("Seconds", "duration")
@@ -78,7 +73,3 @@ class VerifyForm(forms.Form):
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         # The simulation form on the same page also has a field "seed". The prefix keeps the HTML ids unique.
         super().__init__(*args, auto_id="id_verify_%s", **kwargs)
-
-    def body(self) -> dict[str, Any]:
-        fields = {name: value for name, value in self.cleaned_data.items() if value not in ("", None)}
-        return {"kind": VERIFY, **fields}

@@ -88,8 +88,9 @@ async def _verify_page(
     if request.method == "POST":
         form = page_forms[form_name] = form_class(request.POST)
         if form.is_valid():
+            filled = {name: value for name, value in form.cleaned_data.items() if value not in ("", None)}
             try:
-                return redirect("verdict", await _start_run(request, form.body()))
+                return redirect("verdict", await _start_run(request, {"kind": form_name, **filled}))
             except Problem as problem:
                 form.add_error(problem.field if problem.field in form.fields else None, problem.detail)
     context = {

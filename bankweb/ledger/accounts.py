@@ -281,9 +281,16 @@ class AccountDetail(BankView):
 
 async def _read(account: AccountId, level: Level, bound_ms: int, versions: tuple[int, ...]) -> ReadValues:
     result = await gateway().read(account, level, bound_ms, versions)
-    if result.outcome != "ok":
-        raise _problem_for_failed_read(result, account)
-    return result
+    if result.outcome == "ok":
+        return result
+    reason = result.reason or "unavailable"
+    if reason == "unknown_account":
+        raise Problem("not_found", f"there is no account {account}", "account")
+    if reason == VERSION_UNKNOWN:
+        # A retry cannot help: the bank was reset, or its data was restored from an older backup.
+        raise Problem("conflict", result.detail, "Session-Position", extra={"reason": reason})
+    detail = result.detail or f"the read was refused until the deadline: {in_words(reason)}"
+    raise Problem("refused", detail, extra={"reason": reason})
 
 
 def _session_position(request: HttpRequest) -> dict[int, int]:
@@ -295,17 +302,6 @@ def _session_position(request: HttpRequest) -> dict[int, int]:
     if len(header) > POSITION_BYTES_MAX or not all(matches):
         raise invalid("Session-Position", f"must be account=version pairs, not {brief(header)}")
     return {int(match[1]): int(match[2]) for match in matches if match}
-
-
-def _problem_for_failed_read(result: ReadValues, account: AccountId) -> Problem:
-    reason = result.reason or "unavailable"
-    if reason == "unknown_account":
-        return Problem("not_found", f"there is no account {account}", "account")
-    if reason == VERSION_UNKNOWN:
-        # A retry cannot help: the bank was reset, or its data was restored from an older backup.
-        return Problem("conflict", result.detail, "Session-Position", extra={"reason": reason})
-    detail = result.detail or f"the read was refused until the deadline: {in_words(reason)}"
-    return Problem("refused", detail, extra={"reason": reason})
 
 
 class AccountReplicas(BankView):

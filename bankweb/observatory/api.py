@@ -21,7 +21,7 @@ from bankweb.observatory import (
     schemas,
 )
 from bankweb.observatory.live import live_feed
-from bankweb.observatory.recording_pages import context_with_clusters
+from bankweb.observatory.recording_pages import recording_context
 from bankweb.observatory.recordings import UPLOAD_MEDIA_TYPES
 from bankweb.observatory.saved_page import EXPORTS, PAGE, saved_page, saving
 from bankweb.rest.bodies import Document, checked, read_body
@@ -301,7 +301,7 @@ class RecordingExport(BankView):
 async def _html_export_response(
     request: HttpRequest, recording: str, path: Path, start_us: int | None, end_us: int | None
 ) -> HttpResponse:
-    context = await context_with_clusters(recording)
+    context = await recording_context(recording)
     summary = context["recording"]
     start_us = summary.start if start_us is None else max(summary.start, start_us)
     end_us = summary.end if end_us is None else min(summary.end, end_us)

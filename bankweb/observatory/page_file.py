@@ -5,7 +5,7 @@ import tempfile
 from pathlib import Path
 
 from bankweb.observatory import labels
-from bankweb.observatory.recording_pages import cluster_rows, context_from_description
+from bankweb.observatory.recording_pages import context_from_description
 from bankweb.observatory.recording_summaries import read_summary
 from bankweb.observatory.saved_page import saved_page
 from consensus.trace.reader import Recording
@@ -26,6 +26,5 @@ def write_page(recording: Path, page: Path) -> None:
         labels.contents(copy_path)  # summarizes the recording, which names it
         description, topology = read_summary(copy_path), Recording(copy_path).header["topology"]
         context = context_from_description(description, topology)  # the template context of a recording
-        context["clusters"] = cluster_rows(topology)
         html = saved_page(None, context, copy_path, description.start, description.end)
     page.write_text(html, encoding="utf-8")

@@ -221,14 +221,8 @@ def _name_of(recording: str) -> str:
 
 
 async def recording(request: HttpRequest, recording: str) -> HttpResponse:
-    context = await context_with_clusters(recording)
-    return render(request, context["template"], context)
-
-
-async def context_with_clusters(recording: str) -> dict[str, Any]:
-    """Like :func:`recording_context`, plus ``clusters`` as on the live page but without node states."""
     context = await recording_context(recording)
-    return {**context, "clusters": cluster_rows(context["topology"])}
+    return render(request, context["template"], context)
 
 
 async def recording_context(recording: str) -> dict[str, Any]:
@@ -268,6 +262,7 @@ def context_from_description(about: schemas.Recording, topology: dict[str, Any])
         "page": "judged" if is_judged_set else "recording",
         "recording": about,
         "topology": topology,
+        "clusters": _cluster_rows(topology),
         "begun": _to_datetime(about.start),
         "ended": _to_datetime(about.end),
         "exports": EXPORTS,
@@ -285,7 +280,7 @@ def context_from_description(about: schemas.Recording, topology: dict[str, Any])
     }
 
 
-def cluster_rows(topology: dict[str, Any]) -> list[dict[str, Any]]:
+def _cluster_rows(topology: dict[str, Any]) -> list[dict[str, Any]]:
     """Like :func:`bankweb.orchestration.nodes.cluster_rows`, but for a recorded topology.
 
     The state of every node is unknown.

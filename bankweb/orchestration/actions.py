@@ -326,12 +326,9 @@ async def reset_counters(actor: str) -> str:
     """Zero the counters of every node that is connected and not paused."""
     await processes.refresh()
     nodes = [node for node in connections().connected() if state_of(node) != "paused"]
-    await run_logged(actor, "reset-counters", {"nodes": nodes}, partial(_reset_counters, nodes))
+    resets = (connections().call(node, "counters", reset=True) for node in nodes)
+    await run_logged(actor, "reset-counters", {"nodes": nodes}, partial(_confirm_all, resets))
     return f"The counters of {len(nodes)} nodes are at zero."
-
-
-async def _reset_counters(nodes: list[NodeId]) -> None:
-    await _confirm_all(connections().call(node, "counters", reset=True) for node in nodes)
 
 
 async def run_logged(

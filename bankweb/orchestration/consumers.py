@@ -142,8 +142,7 @@ class WorkerConsumer(BusySocket):
         connections().bad_frames += 1
         peer = f"node {self._connection.node}" if self._connection else self.scope.get("client")
         _log.warning("control connection of %s closed with %d: %s", peer, code, reason)
-        self._is_open = False
-        await self.close(code)
+        await self._close_if_open(code)
 
 
 def _handshake_refusal(headers: dict[bytes, bytes]) -> str:

@@ -31,11 +31,6 @@ AFTER: Final = Param("after", "int", "Begin after this slot.", default=0)
 EXPORT_PAGE_SIZE: Final = 1_000
 
 
-def _require_node(node: int) -> None:
-    if node not in topology().nodes:
-        raise Problem("not_found", no_node(node))
-
-
 class Nodes(BankView):
     @documented("List nodes")
     async def get(self, request: HttpRequest) -> schemas.NodePage:
@@ -53,7 +48,8 @@ class NodeDetail(BankView):
         a slot have the same hash.
         """
         query = read_query(request, SLOT)
-        _require_node(node)
+        if node not in topology().nodes:
+            raise Problem("not_found", no_node(node))
         await processes.refresh()
         if processes.state(node) not in ("paused", "killed"):
             # A node that is slow or dies meanwhile is no error: `state` and `age_s` describe it.
@@ -84,7 +80,6 @@ class NodeDatabase(BankView):
     async def get(self, request: HttpRequest, node: int) -> schemas.NodeDatabase:
         """The accounts that have changed (version above 0) on this node, sorted by account number."""
         query = read_query(request, NONZERO, CURSOR, LIMIT)
-        _require_node(node)
         after, limit = query["cursor"] or 0, query["limit"]
         reply = await connections().call(node, "accounts", after=after, limit=limit, changed=True)
         rows = [
@@ -104,7 +99,6 @@ class NodeLog(BankView):
     async def get(self, request: HttpRequest, node: int) -> schemas.LogEntryPage:
         """The slots that the node still has, in order, with their contents."""
         query = read_query(request, AFTER, CURSOR, LOG_LIMIT)
-        _require_node(node)
         after = query["after"] if query["cursor"] is None else query["cursor"]
         reply = await connections().call(node, "log", after=after, limit=query["limit"])
         entries = convert(reply["entries"], list[schemas.LogEntry])
@@ -118,7 +112,6 @@ class NodeLocks(BankView):
 
         Only the leader has waiting transactions; the list is empty on other nodes.
         """
-        _require_node(node)
         reply = await connections().call(node, "locks")
         return schemas.NodeLocks(
             node=node,
@@ -135,7 +128,6 @@ class NodeWal(BankView):
         The response also lists the unfinished decisions. This cluster made them as coordinator, and some
         participant has not acknowledged them yet.
         """
-        _require_node(node)
         reply = await connections().call(node, "wal")
         return schemas.NodeWal(
             node=node,
@@ -148,7 +140,6 @@ class NodeExport(BankView):
     @documented("Export a node's accounts", {200: schemas.NodeExport}, errors=(404, 409, 503))
     async def get(self, request: HttpRequest, node: int) -> StreamingHttpResponse:
         """All accounts of the node as one document."""
-        _require_node(node)
         first = await connections().call(node, "accounts", after=0, limit=EXPORT_PAGE_SIZE)
 
         async def pages(reply: Any) -> AsyncIterator[list[schemas.StoredAccount]]:

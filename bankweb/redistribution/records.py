@@ -201,39 +201,29 @@ async def find_batch_of_account(row: Redistribution, account: AccountId) -> move
 
 async def save_part(row: Redistribution, part: mover.MoveBatch) -> None:
     """Insert or update a batch of moves of ``row``."""
-    await store.writer().write(_save_parts, (row.pk, part))
-
-
-def _save_parts(keyed_batches: list[tuple[int, mover.MoveBatch]]) -> list[None]:
-    for pk, part in keyed_batches:
-        values = {
-            "source": part.source,
-            "target": part.target,
-            "accounts": list(part.accounts),
-            "phase": part.phase,
-            "taken": list(part.taken),
-            "began_s": part.began_s,
-            "took_ms": part.took_ms,
-            "frozen_s": part.frozen_s,
-            "phases_ms": list(part.phases_ms),
-        }
-        Part.objects.update_or_create(redistribution_id=pk, number=part.number, defaults=values)
-    return [None] * len(keyed_batches)
+    values = {
+        "source": part.source,
+        "target": part.target,
+        "accounts": list(part.accounts),
+        "phase": part.phase,
+        "taken": list(part.taken),
+        "began_s": part.began_s,
+        "took_ms": part.took_ms,
+        "frozen_s": part.frozen_s,
+        "phases_ms": list(part.phases_ms),
+    }
+    await store.write(lambda: Part.objects.update_or_create(values, redistribution=row, number=part.number))
 
 
 async def save_clip(row: Redistribution, number: int, role: ClipRole, data: bytes) -> None:
     """Replace the clip that ``row`` has for ``role``."""
-    await store.writer().write(
-        _save_clips, Clip(redistribution_id=row.pk, number=number, role=role, data=data)
-    )
 
+    def replace() -> None:
+        Clip.objects.filter(redistribution_id=row.pk, role=role).delete()
+        Clip.objects.create(redistribution_id=row.pk, number=number, role=role, data=data)
+        store.keep_newest(Clip.objects.all(), CLIPS_MAX)
 
-def _save_clips(clips: list[Clip]) -> list[None]:
-    for clip in clips:
-        Clip.objects.filter(redistribution_id=clip.redistribution_id, role=clip.role).delete()
-        clip.save(force_insert=True)
-    store.keep_newest(Clip.objects.all(), CLIPS_MAX)
-    return [None] * len(clips)
+    await store.write(replace)
 
 
 async def clips_of(row: Redistribution) -> list[BatchClip]:
