@@ -180,6 +180,7 @@ class World:
             elif (
                 answer.status < 500
                 and not redirects_to_sign_in(answer)
+                and not answer.headers.get("location", "").startswith("/accounts/?")  # the form, to ask again
                 and refusal_reason(answer) in ("", previous_refusal)
             ):
                 return answer
