@@ -116,9 +116,11 @@ class AdminClient:
             tried |= nodes
             if not any(await asyncio.gather(*(self._operators[node].answers(timeout_s) for node in nodes))):
                 await self._wait_for_slow(nodes)
-        stored = (each.lives or {} for each in self._welcomes.values() if each.affiliation.bank == self.bank)
-        highest_lives = dict(sorted(pair for lives in stored for pair in lives.items()))
-        if running := self._heard.drop_plans(highest_lives):
+        # If a majority of a cluster was replaced, the new nodes know no bank until it is restored.
+        ours = [each for each in self._welcomes.values() if each.affiliation.bank in ("", self.bank)]
+        lives = [pair for each in ours for pair in (each.lives or {}).items()]
+        lives += [(own.node, own.life) for each in ours for own in each.places if own.node == each.node]
+        if running := self._heard.drop_plans(dict(sorted(lives))):  # keeps each node's highest life
             self._follow(self._heard.topology)
             for operator in (self._operators[node.id] for node in running):
                 if not await operator.answers(0):
