@@ -319,6 +319,7 @@ class Sealing:
 
     async def _choose(self, seal: Seal, acceptors: Acceptors, answers: Answers) -> Choice | None:
         """Run one ballot of the seal's Paxos. Returns None if too few nodes take part."""
+        acceptors = [*acceptors, *seals.later_clusters(seal, self.topology.clusters, answers)]
         ballot = 1 + max((answer.vote(seal.id).promised for answer in answers.values()), default=0)
         asked = {node: answers[node] for node in seals.to_ask(seal, acceptors, answers)}
         promised = await self._vote(seal, asked, ballot, None)

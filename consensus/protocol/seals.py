@@ -209,6 +209,18 @@ def to_ask(seal: Seal, acceptors: Acceptors, standings: Mapping[NodeId, Standing
     return [node for node in able if not standings[node].seal(seal.id)]
 
 
+def later_clusters(seal: Seal, serving: Collection[Cluster], answers: Mapping[NodeId, Standing]) -> Acceptors:
+    """The clusters that joined after a seal on which nobody voted, and whose nodes have all answered.
+
+    They may withdraw it too, since its own may be switched off. A cluster joins only once its addition
+    :func:`counts`, so a seal that lacks it has never had its quorums.
+    """
+    known = {*seal.clusters, *(each.id for each in seal.listed)}
+    later = [each for each in serving if each.enrolled_by and each.id not in known and not seal.is_voted_on]
+    begun_by = {node: own.begun_by for node, own in answers.items()}
+    return [each.members for each in later if all(begun_by.get(n) == each.enrolled_by for n in each.members)]
+
+
 def is_round_valid(seal: Seal, asked: Collection[NodeId], voted: Collection[NodeId]) -> bool:
     """A seal on which nobody voted needs all that are asked, since any other could follow a lost node."""
     return seal.is_voted_on or len(voted) == len(asked)

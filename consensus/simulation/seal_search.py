@@ -20,6 +20,7 @@ Invariants of every state:
 The order of a command's steps, lives, and the way a learner regains its vote are modelled, not the real code.
 Uploads and leases are left out. Only a cluster that serves can renew a lease, so by the second invariant one
 wait before the first beginning outlasts them all. ``list_search.py`` covers the list of clusters.
+No cluster is added here, so only a test on the virtual bank covers ``seals.later_clusters``.
 """
 
 from collections.abc import Callable, Collection, Hashable, Iterator, Mapping

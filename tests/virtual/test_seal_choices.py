@@ -19,6 +19,7 @@ from consensus.client.sealing import UnconfirmedError
 from consensus.node.runtime import Node
 from consensus.protocol.topology_hosts import with_new_cluster
 from tests.virtual.bank import on_virtual_bank, until
+from tests.virtual.test_heirs import add_cluster, switch_off
 from tests.virtual.test_history_backups import named
 from tests.virtual.test_restores import INITIAL, SAVED, THREE, balances, lose_disk, restore, save
 from tests.virtual.test_seals import SIX, has_kept_the_payment, leave_seals, losing, part, pays, reset, unseal
@@ -206,6 +207,26 @@ async def test_a_replaced_host_that_had_accepted_revives_no_withdrawn_reset(bank
     assert await unseal(bank) == [] and await has_kept_the_payment(bank)
 
 
+@pytest.mark.parametrize("is_interrupted", [False, True])
+@on_virtual_bank(THREE)
+async def test_a_restore_reaches_a_replaced_majority_that_knows_no_bank_yet(bank, is_interrupted):
+    await named(bank)
+    await save(bank)
+    for node in (2, 3):
+        bank.kill(node), bank.wipe(node)
+        bank.topology = with_node_replaced(bank.topology, node, port=19_000 + node)
+    bank.start(2), bank.start(3)
+    await asyncio.sleep(3)
+    bank.processes[2].pause(0.2), bank.processes[3].pause(0.2)  # the node that knows the bank answers first
+    if is_interrupted:
+        await accept_only_at(bank, [1, 2], restore)
+        assert await unseal(bank) == ["begin"]
+    else:
+        await restore(bank)
+    await bank.healthy()
+    assert await balances(bank) == SAVED
+
+
 async def seal_a_cluster_that_only_node_1_lists(bank, accepted_by):
     """Node 3 is down, and node 2 accepts the addition, but only node 1 learns that it is chosen."""
     await asyncio.sleep(0.5)
@@ -270,10 +291,31 @@ async def as_in_release_0_12(bank, begun):
     for node in begun:
         bank.nodes[node].hear_of(seal.number, seal.id)
     for node in (1, 2, 3):
-        await bank.stop(node)
-        for path in bank.folder_of(node).glob("incarnation-*/seals.json"):
-            (held,) = json.loads(path.read_text())["held"]
-            path.write_text(json.dumps([{key: held[key] for key in held if not key.startswith("is_")}]))
+        await stop_with_an_old_seal(bank, node)
+
+
+async def stop_with_an_old_seal(bank, node):
+    await bank.stop(node)
+    for path in bank.folder_of(node).glob("incarnation-*/seals.json"):
+        (held,) = json.loads(path.read_text())["held"]
+        path.write_text(json.dumps([{key: held[key] for key in held if not key.startswith("is_")}]))
+
+
+@on_virtual_bank(SIX)
+async def test_a_cluster_that_was_added_later_withdraws_a_seal_of_release_0_12(bank):
+    await named(bank)
+    await leave_seals(bank, [6])
+    await stop_with_an_old_seal(bank, 6)
+    assert await pays(bank)
+    with mock.patch.object(bank, "healthy", bank.caught_up):
+        await add_cluster(bank)
+        await switch_off(bank, 1, 3)
+    await lose_disk(bank, 5)
+    bank.start(6)
+    await asyncio.sleep(2)
+    assert await unseal(bank) == ["withdraw"], "cluster 2 stays stopped"
+    await until(lambda: bank.leader(2), every_s=0.1)
+    assert await has_kept_the_payment(bank)
 
 
 @pytest.mark.parametrize("begun", [[], [3]], ids=str)
