@@ -3,7 +3,7 @@
 The visitor predicts whether each transfer commits, and each account's final balance on each node.
 """
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any, Final
 
 import msgspec
@@ -138,12 +138,12 @@ def _grade_balance(guess: Guess, report: SetReport, account: AccountId, node: No
 
 
 def _accounts_by_cluster(test_set: TestSet, topology: Topology) -> list[tuple[Cluster, list[AccountId]]]:
-    return _group_by_cluster(
-        {account for command in test_set.commands for account in command.accounts}, topology
-    )
+    return _group_by_cluster(test_set.accounts, topology)
 
 
-def _group_by_cluster(accounts: set[AccountId], topology: Topology) -> list[tuple[Cluster, list[AccountId]]]:
+def _group_by_cluster(
+    accounts: Collection[AccountId], topology: Topology
+) -> list[tuple[Cluster, list[AccountId]]]:
     """Group accounts by the cluster that owns them initially. Accounts that do not exist are left out."""
     groups = []
     for cluster in topology.clusters:

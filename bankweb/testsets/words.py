@@ -10,7 +10,6 @@ from consensus.course.testset.agreement import Requirement
 from consensus.course.testset.commands import Command
 from consensus.course.testset.report import SetReport
 from consensus.protocol.topology import Topology
-from consensus.protocol.types import majority
 
 NAMED_MAX: Final = 6
 
@@ -47,11 +46,7 @@ def outline(report: SetReport, topology: Topology) -> Outline:
 
 
 def _stalled(topology: Topology, up: set[int]) -> list[int]:
-    return [
-        cluster.id
-        for cluster in topology.clusters
-        if len(up.intersection(cluster.members)) < majority(len(cluster.members))
-    ]
+    return [cluster.id for cluster in topology.clusters if not cluster.has_majority(up)]
 
 
 def story(commands: Iterable[Command], report: SetReport, topology: Topology) -> Iterator[str]:

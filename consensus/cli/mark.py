@@ -25,7 +25,6 @@ from consensus.sandbox.exercises import files
 from consensus.sandbox.exercises.exercise import Exercise, fragment_of, warnings_on
 from consensus.sandbox.shape import RefusedError
 
-NAME: Final = "mark"
 _OPTIONS: Final[dict[Purpose, str]] = {
     "names": "--name-column",
     "identifiers": "--id-column",
@@ -96,22 +95,19 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def main(options: dict[str, Any]) -> int:
     """Mark the answers. The exit status is 0 if the marking ran, even if some or all answers are wrong."""
-    try:
-        sandbox = _sandbox_of(options["playground"])
-        exercises, file = _exercises(options["exercise"])
-        _check_outputs(options, file)
-        for exercise in exercises if file else ():
-            sys.stderr.writelines(f"Warning: {warning}\n" for warning in warnings_on(exercise))
-        if options["answers"] is None:
-            _print_links(exercises, sandbox or marking.LOCAL_SANDBOX, options)
-        else:
-            _mark(exercises, sandbox, options)
-    except (UsageError, OSError) as error:
-        command.print_error(NAME, error)
-        return command.EXIT_USAGE if isinstance(error, UsageError) else command.EXIT_FAILED
-    except KeyboardInterrupt:
-        command.print_error(NAME, "interrupted")
-        return command.EXIT_INTERRUPTED
+    return command.exit_status("mark", lambda: _main(options))
+
+
+def _main(options: dict[str, Any]) -> int:
+    sandbox = _sandbox_of(options["playground"])
+    exercises, file = _exercises(options["exercise"])
+    _check_outputs(options, file)
+    for exercise in exercises if file else ():
+        sys.stderr.writelines(f"Warning: {warning}\n" for warning in warnings_on(exercise))
+    if options["answers"] is None:
+        _print_links(exercises, sandbox or marking.LOCAL_SANDBOX, options)
+    else:
+        _mark(exercises, sandbox, options)
     return 0
 
 

@@ -66,9 +66,7 @@ async def _main(options: dict[str, Any]) -> int:
     for remark in dict.fromkeys(chain.from_iterable(sets_remarks)):
         to_stderr(f"{path.name}: {remark}")
     started_at = time.monotonic()
-    listener_class = JsonProgress if options["progress"] else TextProgress
-    listener = listener_class(len(cases))
-    results = await fill(cases, test_sets, listener, options["accounts"])
+    results = await fill(cases, test_sets, Progress(len(cases), options["progress"]), options["accounts"])
     document: dict[str, Any] = {
         "file": path.name,
         "cases": msgspec.to_builtins(results, str_keys=True),
@@ -107,42 +105,29 @@ def _chosen_cases(text: str) -> list[Case]:
     return [case for case in CASES if case.number in numbers]
 
 
-class TextProgress:
-    def __init__(self, count: int) -> None:
+class Progress:
+    """Tells on stderr when a case begins or ends, in words or as lines of JSON."""
+
+    def __init__(self, count: int, as_json: bool) -> None:
         self._case_count = count
-        self._finished_count = 0
-
-    def begins(self, case: Case) -> None:
-        to_stderr(f"case {case.number} begins: {case.title}")
-
-    def ends(self, filled: CaseResult) -> None:
-        self._finished_count += 1
-        verdict = "ok" if filled.ok else "; ".join(filled.wrong)
-        cases_left = self._case_count - self._finished_count
-        to_stderr(f"case {filled.case}: {verdict} ({filled.seconds:g} s; {cases_left} left)")
-
-
-class JsonProgress:
-    def __init__(self, count: int) -> None:
-        self._case_count = count
+        self._as_json = as_json
         self._finished_cases: list[dict[str, Any]] = []
         self._running_cases: dict[int, dict[str, Any]] = {}
 
     def begins(self, case: Case) -> None:
         self._running_cases[case.number] = {"case": case.number, "title": case.title, "since": time.time()}
-        self._write(case.number, None)
+        self._tell(case.number, None, f"case {case.number} begins: {case.title}")
 
     def ends(self, filled: CaseResult) -> None:
         self._running_cases.pop(filled.case, None)
         self._finished_cases.append({"case": filled.case, "ok": filled.ok, "seconds": filled.seconds})
-        self._write(filled.case, filled.ok)
+        verdict = "ok" if filled.ok else "; ".join(filled.wrong)
+        left = self._case_count - len(self._finished_cases)
+        self._tell(
+            filled.case, filled.ok, f"case {filled.case}: {verdict} ({filled.seconds:g} s; {left} left)"
+        )
 
-    def _write(self, case: int, ok: bool | None) -> None:
-        document: dict[str, Any] = {
-            "case": case,
-            "ok": ok,
-            "done": len(self._finished_cases),
-            "of": self._case_count,
-        }
-        document |= {"over": self._finished_cases, "running": list(self._running_cases.values())}
-        to_stderr(json.dumps({"progress": document}))
+    def _tell(self, case: int, ok: bool | None, text: str) -> None:
+        counts = {"case": case, "ok": ok, "done": len(self._finished_cases), "of": self._case_count}
+        cases = {"over": self._finished_cases, "running": list(self._running_cases.values())}
+        to_stderr(json.dumps({"progress": {**counts, **cases}}) if self._as_json else text)

@@ -2,10 +2,9 @@
 
 import argparse
 import sys
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, aclosing
 from pathlib import Path
-from types import TracebackType
-from typing import Any, Final, Self, cast
+from typing import Any, Final, cast
 
 from rich.console import Console
 from rich.markup import escape
@@ -20,8 +19,9 @@ from consensus.course.testset.agreement import Verdict, deviations
 from consensus.course.testset.banks import BankSize, bank_for, on_their_banks, remarks_on
 from consensus.course.testset.commands import Command
 from consensus.course.testset.parser import TestSet, read
+from consensus.course.testset.prints import nodes_text
 from consensus.course.testset.report import SetReport
-from consensus.course.testset.runner import DEADLINE_S, nodes_text
+from consensus.course.testset.runner import DEADLINE_S
 from consensus.protocol.topology import Topology
 from consensus.protocol.topology_file import generate
 from consensus.supervisor.launcher import PROJECT
@@ -70,12 +70,7 @@ async def _main(options: dict[str, Any]) -> int:
         raise UsageError(f"--deadline: must be 0.1 to 600 seconds, not {options['deadline']:g}")
     default_size = BankSize(options["clusters"], options["nodes"])
     # The topology is generated only for validation: an invalid size raises TopologyError.
-    generate(
-        clusters=default_size.clusters,
-        nodes=default_size.nodes,
-        accounts=options["accounts"],
-        balance=options["balance"],
-    )
+    generate(*default_size, options["accounts"], options["balance"])
     sets = read_sets(options["file"], default_size)
     selected_sets = require_sets(select_sets(sets, options["sets"]), options["file"])
     console = table_console()
@@ -86,9 +81,8 @@ async def _main(options: dict[str, Any]) -> int:
         else:
             show_check(console, options["file"].name, descriptions)
         return 0
-    async with AutoSizingBackend(
-        default_size, options["accounts"], options["balance"], options["deadline"]
-    ) as backend:
+    backend = AutoSizingBackend(default_size, options["accounts"], options["balance"], options["deadline"])
+    async with aclosing(backend):
         is_unattended = options["all"] or options["json"]
         if not is_unattended and sys.stdin.isatty() and sys.stdout.isatty():
             await backend.prepare(selected_sets[0])  # starts the bank for the first set
@@ -169,12 +163,7 @@ class AutoSizingBackend:
         self._backend: LocalBackend
         self.set_topology: Topology
 
-    async def __aenter__(self) -> Self:
-        return self
-
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    async def aclose(self) -> None:
         await self._exit_stack.aclose()
 
     def __getattr__(self, name: str) -> Any:
@@ -243,14 +232,7 @@ def _remarks_on_missing_ids(test_set: TestSet, size: BankSize, account_count: in
     node_count = size.clusters * size.nodes
     named_nodes = {*test_set.live, *(command.node for command in test_set.commands)}
     missing_nodes = sorted(node for node in named_nodes if node > node_count)
-    missing_accounts = sorted(
-        {
-            account
-            for command in test_set.commands
-            for account in command.accounts
-            if not 1 <= account <= account_count
-        }
-    )
+    missing_accounts = [account for account in test_set.accounts if not 1 <= account <= account_count]
     remarks = []
     if missing_nodes:
         remarks.append(f"the bank has no {nodes_text(missing_nodes)}")

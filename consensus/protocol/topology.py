@@ -1,12 +1,12 @@
 """The topology that every process starts with: clusters, nodes, account ranges, timings, limits."""
 
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from functools import cached_property
 
 import msgspec
 from msgspec.structs import replace
 
-from consensus.protocol.types import AccountId, ClusterId, NodeId
+from consensus.protocol.types import AccountId, ClusterId, NodeId, majority
 
 
 class Node(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -61,6 +61,9 @@ class Cluster(msgspec.Struct, frozen=True, dict=True, omit_defaults=True):
     def first_leader(self) -> NodeId:
         """The node that leads a new or reset bank without an election."""
         return self.nodes[0].id
+
+    def has_majority(self, live: Container[NodeId]) -> bool:
+        return sum(node in live for node in self.members) >= majority(len(self.members))
 
 
 class Timings(msgspec.Struct, frozen=True):

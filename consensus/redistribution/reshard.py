@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from consensus.client.admin_client import AdminClient
-from consensus.protocol.types import AccountId, ClusterId, NodeId, majority
+from consensus.protocol.types import AccountId, ClusterId, NodeId
 from consensus.redistribution.mover import AccountMove, MoveBatch, Mover
 from consensus.redistribution.plans import Placement, gather, make_plan, partition_exactly
 
@@ -158,10 +158,5 @@ async def available_clusters_and_nodes(fleet: AdminClient) -> tuple[set[ClusterI
     """Return two sets: the clusters in which a majority of the nodes is up, and all nodes that are up."""
     statuses = await fleet.statuses()
     live_nodes = {node for node, status in statuses.items() if status["state"] == "up"}
-    clusters = fleet.topology.clusters
-    available_clusters = {
-        cluster.id
-        for cluster in clusters
-        if len(live_nodes & set(cluster.members)) >= majority(len(cluster.members))
-    }
+    available_clusters = {each.id for each in fleet.topology.clusters if each.has_majority(live_nodes)}
     return available_clusters, live_nodes

@@ -1,7 +1,7 @@
 """The fifteen test cases of the course's report form."""
 
 from enum import StrEnum
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
@@ -42,10 +42,6 @@ def _test_set_case(number: int, *parts: Part) -> Case:
     return Case(number, f"Test set {number} of the file", parts)
 
 
-def _bench_options(transactions: int, read_pct: int, cross_pct: int, **other_options: Any) -> BenchOptions:
-    return BenchOptions(transactions=transactions, read_pct=read_pct, cross_pct=cross_pct, **other_options)
-
-
 CASES: Final = (
     _test_set_case(1, Part.BALANCES),
     _test_set_case(2, Part.DATABASE),
@@ -61,25 +57,25 @@ CASES: Final = (
         11,
         "200 transactions, 80 % read-write, 20 % of them across clusters, uniform",
         (Part.PERFORMANCE,),
-        _bench_options(200, read_pct=20, cross_pct=20),
+        BenchOptions(transactions=200, read_pct=20, cross_pct=20),
     ),
     Case(
         12,
         "One client, 90 % reads, at two consistency levels",
         (Part.LEVELS,),
-        _bench_options(300, read_pct=90, cross_pct=0, clients=1, warmup_s=0.5),
+        BenchOptions(transactions=300, read_pct=90, cross_pct=0, clients=1, warmup_s=0.5),
     ),
     Case(
         13,
         "2,000 transactions, 90 % read-write, 20 % of them across clusters, highly skewed",
         (Part.PERFORMANCE, Part.RESHARD),
-        _bench_options(2_000, read_pct=10, cross_pct=20, distribution=ZIPF, skewness=1.5),
+        BenchOptions(transactions=2_000, read_pct=10, cross_pct=20, distribution=ZIPF, skewness=1.5),
     ),
     Case(
         14,
         "30,000 transactions, all read-write, none across clusters, uniform",
         (Part.PERFORMANCE,),
-        _bench_options(30_000, read_pct=0, cross_pct=0),
+        BenchOptions(transactions=30_000, read_pct=0, cross_pct=0),
     ),
     _test_set_case(15, Part.BALANCES),
 )

@@ -25,9 +25,11 @@ from consensus.course.report.prints import (
 )
 from consensus.course.report.reasons import explain, missing_view_errors, with_causes
 from consensus.course.testset.agreement import differences
+from consensus.course.testset.banks import BankSize
 from consensus.course.testset.oracle import Oracle
 from consensus.course.testset.parser import TestSet
-from consensus.course.testset.runner import SetRunner, nodes_text
+from consensus.course.testset.prints import nodes_text
+from consensus.course.testset.runner import SetRunner
 from consensus.protocol.topology import Topology
 from consensus.redistribution.reshard import logged_transactions
 from consensus.supervisor.launcher import LocalBank
@@ -41,17 +43,11 @@ DEADLINE_S: Final = 2.0
 async def fill_set(case: Case, test_set: TestSet, bank: LocalBank, filled: CaseResult) -> None:
     topology = bank.topology
     filled.title = f"Test set {test_set.number}: {summary(test_set, topology)}"
-    filled.inputs.append(
-        {
-            "set": test_set.number,
-            "live": list(test_set.live),
-            "commands": [command.text for command in test_set.commands],
-        }
-    )
+    commands = [command.text for command in test_set.commands]
+    filled.inputs.append({"set": test_set.number, "live": list(test_set.live), "commands": commands})
     report = await SetRunner(topology, bank.secret, deadline_s=DEADLINE_S).run(test_set)
     filled.sets.append(report.to_json())
-    cluster_size = len(topology.clusters[0].members)
-    oracle = Oracle(len(topology.clusters), cluster_size, topology.accounts, topology.initial_balance)
+    oracle = Oracle(*BankSize.of(topology), topology.accounts, topology.initial_balance)
     # A set may name nodes that this bank does not have. That changes no result, so it is not an error.
     unknown_nodes = [node for node in test_set.live if node not in topology.nodes]
     remarks = [f"this bank has no {nodes_text(unknown_nodes)}"] if unknown_nodes else []
@@ -93,7 +89,7 @@ async def fill_load(case: Case, load: BenchOptions, bank: LocalBank, filled: Cas
     async def measure(options: BenchOptions) -> dict[str, Any]:
         result = await run_bench(topology, bank.secret, options)
         filled.wrong += _load_errors(result, options.transactions)
-        return {**result, "parameters": _parameters(bank, options)}
+        return {**result, "parameters": sizes_of(topology) | msgspec.to_builtins(options)}
 
     async with AdminClient(topology, bank.secret) as admin:
         await admin.reset()
@@ -129,10 +125,6 @@ def summary(test_set: TestSet, topology: Topology) -> str:
     if failing_nodes:
         phrases.append(f"{node_names(failing_nodes)} {'fails' if len(failing_nodes) == 1 else 'fail'}")
     return "; ".join(phrases)
-
-
-def _parameters(bank: LocalBank, options: BenchOptions) -> dict[str, Any]:
-    return {**sizes_of(bank.topology), **msgspec.to_builtins(options)}
 
 
 def bench_arguments(parameters: dict[str, Any]) -> str:

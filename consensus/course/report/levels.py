@@ -71,16 +71,13 @@ def compare_rounds(rounds: dict[str, list[Round]]) -> Comparison:
     medians_ms = {level: median(run.p50_ms for run in runs) for level, runs in rounds.items()}
     medians_text = " and ".join(f"{ms:.2f} ms at {level}" for level, ms in medians_ms.items())
     round_count = len(run_pairs)
-    if first_wins == round_count or second_wins == round_count:
+    differs = round_count in (first_wins, second_wins)
+    if differs:
         faster_level = first_level if first_wins else second_level
-        text = (
-            f"Reads at {faster_level} were faster in each of {round_count} rounds; "
-            f"the median read took {medians_text}."
+        finding = f"Reads at {faster_level} were faster in each of {round_count} rounds"
+    else:
+        finding = (
+            f"No difference that {round_count} rounds show: "
+            f"reads at {first_level} were faster in {first_wins} of them, at {second_level} in {second_wins}"
         )
-        return Comparison(differs=True, text=text, rounds=rounds, how=LEVEL_DESCRIPTIONS)
-    text = (
-        f"No difference that {round_count} rounds show: "
-        f"reads at {first_level} were faster in {first_wins} of them, at {second_level} in {second_wins}; "
-        f"the median read took {medians_text}."
-    )
-    return Comparison(differs=False, text=text, rounds=rounds, how=LEVEL_DESCRIPTIONS)
+    return Comparison(differs, f"{finding}; the median read took {medians_text}.", rounds, LEVEL_DESCRIPTIONS)

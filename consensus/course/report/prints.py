@@ -35,19 +35,14 @@ class Table(msgspec.Struct, frozen=True):
 
 
 def accounts_by_cluster(test_set: TestSet, topology: Topology) -> dict[Cluster, list[AccountId]]:
-    used_accounts = sorted({account for command in test_set.commands for account in command.accounts})
-    accounts_by_cluster_id: dict[int, list[AccountId]] = {}
-    for account in used_accounts:
-        cluster = topology.initial_owner(account)
-        if cluster is not None:
-            cluster_accounts = accounts_by_cluster_id.setdefault(cluster.id, [])
-            if cluster_accounts and account - cluster_accounts[-1] <= GAP_MAX + 1:
-                cluster_accounts.extend(range(cluster_accounts[-1] + 1, account))
-            cluster_accounts.append(account)
-    return {
-        topology.cluster_by_id[cluster_id]: accounts
-        for cluster_id, accounts in sorted(accounts_by_cluster_id.items())
-    }
+    by_cluster: dict[Cluster, list[AccountId]] = {cluster: [] for cluster in topology.clusters}
+    for account in test_set.accounts:
+        if cluster := topology.initial_owner(account):
+            listed = by_cluster[cluster]
+            if listed and account - listed[-1] <= GAP_MAX + 1:
+                listed.extend(range(listed[-1] + 1, account))
+            listed.append(account)
+    return {cluster: listed for cluster, listed in by_cluster.items() if listed}
 
 
 async def print_balances(admin: AdminClient, nodes: Iterable[NodeId], accounts: Sequence[AccountId]) -> Table:
@@ -87,9 +82,7 @@ async def print_reshard(
     if not result.moves:
         return entry, [f"PrintReshard moved nothing: {result.reason or result.status}"]
     errors = await _wait_for_moves(admin)
-    new_cluster_by_account = {
-        account: target_cluster for account, _source_cluster, target_cluster in result.moves
-    }
+    new_cluster_by_account = {account: target for account, _source, target in result.moves}
     for account, _source_cluster, target_cluster in result.moves[:BALANCES_SHOWN_MAX]:
         table = await print_balances(admin, admin.topology.cluster_by_id[target_cluster].members, [account])
         balances = [row.balances[0] for row in table.rows if row.balances[0] is not None]

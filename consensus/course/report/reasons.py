@@ -8,8 +8,8 @@ import msgspec
 from consensus.course.testset.commands import Command
 from consensus.course.testset.parser import TestSet
 from consensus.course.testset.report import CommandResult
-from consensus.protocol.topology import Cluster, Topology
-from consensus.protocol.types import AccountId, NodeId, majority
+from consensus.protocol.topology import Topology
+from consensus.protocol.types import AccountId, NodeId
 from consensus.trace.balances import Absence, Change, history, why_balance
 from consensus.trace.balances import names as node_names
 from consensus.trace.words import in_words
@@ -110,7 +110,7 @@ class _Replay:
     def _recover(self, node: NodeId) -> None:
         self._live_nodes.add(node)
         cluster = self._topology.cluster_by_node[node]
-        if self._has_majority(cluster):
+        if cluster.has_majority(self._live_nodes):
             for member in cluster.members:
                 if member in self._live_nodes:
                     self._absences.pop(member, None)
@@ -118,15 +118,12 @@ class _Replay:
             cause = f"recovered when cluster {cluster.id} had no majority and missed"
             self._absences[node] = msgspec.structs.replace(self._absences[node], cause=cause)
 
-    def _has_majority(self, cluster: Cluster) -> bool:
-        return sum(node in self._live_nodes for node in cluster.members) >= majority(len(cluster.members))
-
     def _explain_failure(self, command: Command, result: CommandResult) -> str:
         for account in command.accounts:
             cluster = self._topology.initial_owner(account)
             if cluster is None:
                 return f"there is no account {account}"
-            if not self._has_majority(cluster):
+            if not cluster.has_majority(self._live_nodes):
                 live_members = [node for node in cluster.members if node in self._live_nodes]
                 live_text = f"only {node_names(live_members)}" if live_members else "none"
                 members = node_names(cluster.members)
@@ -187,9 +184,7 @@ def missing_view_errors(
         if cluster is None or cluster.id in skipped_clusters:
             continue
         has_leader_failed = node == first_leaders[cluster.id] and node not in live_nodes
-        live_count = sum(member in live_nodes for member in cluster.members)
-        has_majority = live_count >= majority(len(cluster.members))
-        if has_leader_failed and has_majority:
+        if has_leader_failed and cluster.has_majority(live_nodes):
             errors.append(f"n{node}, which led cluster {cluster.id}, failed, but no other node took over")
             skipped_clusters.add(cluster.id)
     return errors

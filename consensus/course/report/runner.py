@@ -148,8 +148,7 @@ class _FormRunner:
     async def _run_case(self, case: Case, bank: LocalBank, started_at: float) -> None:
         self._listener.begins(case)
         filled = CaseResult(case.number, case.title, asks=list(case.parts))
-        clusters = bank.topology.clusters
-        filled.bank = str(BankSize(len(clusters), len(clusters[0].members)))
+        filled.bank = str(BankSize.of(bank.topology))
         if case.load is not None:
             await fill_load(case, case.load, bank, filled)
         else:

@@ -1,5 +1,6 @@
 """Chooses the bank size for a test set, since one file may have sets for banks of different sizes."""
 
+from collections import Counter
 from typing import Final, NamedTuple
 
 from consensus.course.testset.parser import TestSet
@@ -20,6 +21,10 @@ low account numbers is probably just a small example, and gets no such remark.
 class BankSize(NamedTuple):
     clusters: int
     nodes: int
+
+    @classmethod
+    def of(cls, topology: Topology) -> BankSize:
+        return cls(len(topology.clusters), len(topology.clusters[0].members))
 
     def __str__(self) -> str:
         return f"{self.clusters} cluster{'s' * (self.clusters != 1)} of {self.nodes}"
@@ -108,12 +113,9 @@ def remarks_on(test_set: TestSet, size: BankSize, accounts: int) -> list[str]:
 
 
 def _fits(test_set: TestSet, highest_node: int, size: BankSize) -> bool:
-    live_per_cluster = [0] * size.clusters
     if highest_node > size.clusters * size.nodes:
         return False
-    if test_set.all_live:
-        return True
-    for node in test_set.live:
-        cluster_index = (node - 1) // size.nodes
-        live_per_cluster[cluster_index] += 1
-    return min(live_per_cluster) >= majority(size.nodes)
+    live_counts = Counter((node - 1) // size.nodes for node in test_set.live)
+    return test_set.all_live or all(
+        live_counts[each] >= majority(size.nodes) for each in range(size.clusters)
+    )

@@ -183,23 +183,18 @@ def _normalize_heading(name: str) -> str:
     return re.sub(r"\(.*?\)|[^a-z]", "", name.lower().replace("#", "number"))
 
 
-def _complete_indexes(
-    index_by_column: dict[str, int], sample: list[Row], header: Row
-) -> tuple[int, int, int]:
+def _complete_indexes(named: dict[str, int], sample: list[Row], header: Row) -> tuple[int, int, int]:
+    index_by_column = dict(named)
     width = max(map(len, [header, *sample]))
-    indexes_with_heading = [i for i, cell in enumerate(header) if index_by_column and cell.text.strip()]
+    indexes_with_heading = [i for i, cell in enumerate(header) if named and cell.text.strip()]
     texts_by_index = [[tidy(row[i]).text for row in sample if i < len(row)] for i in range(width)]
     nonempty_texts = [[text for text in texts if text] for texts in texts_by_index]
     unassigned_indexes = [i for i in range(width) if i not in index_by_column.values() and nonempty_texts[i]]
     if COMMANDS_COLUMN not in index_by_column:
         command_columns = [i for i in unassigned_indexes if _is_mostly_commands(nonempty_texts[i])]
-        index_by_column = index_by_column | {
-            COMMANDS_COLUMN: _single_index(command_columns, COMMANDS_COLUMN, header)
-        }
+        index_by_column[COMMANDS_COLUMN] = _single_index(command_columns, COMMANDS_COLUMN, header)
     down_node_columns = [
-        i
-        for i, cell in enumerate(header)
-        if index_by_column and _DOWN_COLUMN_NAME.fullmatch(_normalize_heading(cell.text))
+        i for i, cell in enumerate(header) if _DOWN_COLUMN_NAME.fullmatch(_normalize_heading(cell.text))
     ]
     node_list_columns = [
         i
@@ -215,14 +210,9 @@ def _complete_indexes(
         if not node_list_columns:
             raise _missing_column_error(LIVE_NODES_COLUMN, header)
         # If two columns list nodes, the shorter lists name the leaders and the longer ones the live nodes.
-        index_by_column = index_by_column | {
-            LIVE_NODES_COLUMN: max(node_list_columns, key=lambda i: sum(map(len, nonempty_texts[i])))
-        }
-    extra_list_columns = [
-        i
-        for i in node_list_columns
-        if i != index_by_column[LIVE_NODES_COLUMN] and i not in indexes_with_heading
-    ]
+        index_by_column[LIVE_NODES_COLUMN] = max(
+            node_list_columns, key=lambda i: sum(map(len, nonempty_texts[i]))
+        )
     # Beside the live nodes, the files of the Byzantine years list the faulty nodes. They have letters for
     # accounts, or else a list of leaders too.
     has_letters = any(map(_LETTER_ACCOUNT.match, nonempty_texts[index_by_column[COMMANDS_COLUMN]]))
@@ -230,7 +220,7 @@ def _complete_indexes(
     has_two_lists = len(other_lists) > 1 and any(
         any(map(is_whole_list, nonempty_texts[i])) for i in other_lists
     )
-    if extra_list_columns and (has_letters or has_two_lists):
+    if any(i not in indexes_with_heading for i in other_lists) and (has_letters or has_two_lists):
         raise byzantine_error(sample[0])
     if SET_NUMBER_COLUMN not in index_by_column:
         assigned_indexes = index_by_column.values()
@@ -239,14 +229,9 @@ def _complete_indexes(
             for i in unassigned_indexes
             if i not in assigned_indexes and whole_number(nonempty_texts[i][0]) is not None
         ]
-        index_by_column = index_by_column | {
-            SET_NUMBER_COLUMN: _single_index(number_columns, SET_NUMBER_COLUMN, header)
-        }
-    return (
-        index_by_column[SET_NUMBER_COLUMN],
-        index_by_column[COMMANDS_COLUMN],
-        index_by_column[LIVE_NODES_COLUMN],
-    )
+        index_by_column[SET_NUMBER_COLUMN] = _single_index(number_columns, SET_NUMBER_COLUMN, header)
+    number_index, commands_index, live_index = (index_by_column[column] for column in COLUMNS)
+    return number_index, commands_index, live_index
 
 
 def _is_mostly_commands(texts: list[str]) -> bool:

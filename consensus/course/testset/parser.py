@@ -41,7 +41,7 @@ from consensus.course.testset.errors import Cell, FaultError, Row, cell_error
 from consensus.files import read_start, transfer_table
 from consensus.files.numbers import whole_number
 from consensus.files.transfer_table import TableError
-from consensus.protocol.types import NodeId
+from consensus.protocol.types import AccountId, NodeId
 
 COMMANDS_MAX: Final = 100_000
 TOO_MANY_MESSAGE: Final = f"more than {COMMANDS_MAX:,} commands; split the file"
@@ -74,6 +74,11 @@ class TestSet(msgspec.Struct, frozen=True):
     highest_account: int = 0
     all_live: bool = False
     remarks: tuple[str, ...] = ()
+
+    @property
+    def accounts(self) -> list[AccountId]:
+        """The accounts that its commands name, in ascending order."""
+        return sorted({account for command in self.commands for account in command.accounts})
 
     def on(self, nodes: Iterable[NodeId]) -> TestSet:
         """This set for a bank with ``nodes``: if the file lists no live nodes, all of ``nodes`` are live."""

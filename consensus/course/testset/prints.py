@@ -3,11 +3,12 @@
 A node that does not answer is left out. Each query raises OperatorError if a node refuses it.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from itertools import batched
 from typing import Any, Final, NamedTuple
 
 from consensus.client.admin_client import AdminClient
+from consensus.protocol.topology import Cluster
 from consensus.protocol.types import AccountId, ClusterId, NodeId
 
 ACCOUNTS_MAX: Final = 1_000
@@ -71,6 +72,17 @@ def balances_text(balance_by_node: Mapping[Any, object]) -> str:
     """The course's notation: ``n4 : 8, n5 : 8``."""
     return ", ".join(
         f"n{node} : {'–' if balance is None else balance}" for node, balance in balance_by_node.items()
+    )
+
+
+def nodes_text(nodes: Iterable[NodeId]) -> str:
+    return ", ".join(f"n{node}" for node in nodes)
+
+
+def no_majority_text(cluster: Cluster, live: Container[NodeId]) -> str:
+    live_text = nodes_text(node for node in cluster.members if node in live) or "none"
+    return (
+        f"cluster {cluster.id} has no majority ({live_text} of n{cluster.members[0]}-n{cluster.members[-1]})"
     )
 
 

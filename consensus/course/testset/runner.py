@@ -5,8 +5,10 @@ A transaction is *answered* once its client has a final outcome. The runner trie
 
 import asyncio
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from contextlib import suppress
+from dataclasses import dataclass, field
+from itertools import groupby
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -26,7 +28,7 @@ from consensus.course.testset.report import CommandResult, SetReport, performanc
 from consensus.course.testset.settling import SETTLE_TIMEOUT_S, settle
 from consensus.protocol.messages.client import Level
 from consensus.protocol.topology import Topology
-from consensus.protocol.types import AccountId, ClusterId, NodeId, majority, transfer_legs
+from consensus.protocol.types import AccountId, ClusterId, NodeId, transfer_legs
 
 DEADLINE_S: Final = 5.0
 NO_MAJORITY_DEADLINE_S: Final = 0.5
@@ -46,39 +48,31 @@ A longer set would produce so many trace events that the nodes would drop some.
 """
 
 
+@dataclass
 class SetRunner:
     """Runs sets one after the other on a bank that has no other users, and whose nodes all run.
 
     ``on_progress`` gets the number of finished commands. With ``traces``, each transfer is traced in full.
     """
 
-    def __init__(
-        self,
-        topology: Topology,
-        secret: str,
-        *,
-        deadline_s: float = DEADLINE_S,
-        on_progress: Callable[[int], None] | None = None,
-        traces: bool = False,
-    ) -> None:
-        self._traces = traces
-        self.topology = topology
-        self._secret = secret
-        self._deadline_s = deadline_s
-        self._on_progress = on_progress or (lambda _: None)
+    topology: Topology
+    secret: str = field(repr=False)
+    deadline_s: float = DEADLINE_S
+    on_progress: Callable[[int], None] = lambda _: None
+    traces: bool = False
 
     async def run(self, test_set: TestSet) -> SetReport:
         """Reset the bank, run one set and return its report. Nodes that are down at the end stay down."""
         test_set = replace(test_set, live=live_at_start(test_set, self.topology))
-        async with AdminClient(self.topology, self._secret) as admin:
+        async with AdminClient(self.topology, self.secret) as admin:
             if gone := (await admin.follow()).why_first_are_gone():
                 raise OperatorError(f"set {test_set.number} cannot run on this bank: {gone}")
             try:
                 await admin.reset(RESET_TIMEOUT_S + len(self.topology.nodes), hold_s=ELECTION_HOLD_S)
-                client = BankClient(self.topology, self._secret, name=f"testset-{test_set.number}")
+                client = BankClient(self.topology, self.secret, name=f"testset-{test_set.number}")
                 async with client:
-                    keep = self._traces and len(test_set.commands) <= TRACED_COMMANDS_MAX
-                    run = _Run(admin, client, test_set, self._deadline_s, self._on_progress, keep=keep)
+                    keep = self.traces and len(test_set.commands) <= TRACED_COMMANDS_MAX
+                    run = _Run(admin, client, test_set, self.deadline_s, self.on_progress, keep=keep)
                     return await run.run()
             except BaseException:
                 # The bank keeps running after this error, so lift the suspension of elections.
@@ -111,7 +105,7 @@ class _Run:
         self._answered_tx_ids: set[str] = set()
         self._unresolved_transfers: list[tuple[CommandResult, TxResult]] = []
         missing_nodes = [node for node in test_set.live if node not in self._topology.nodes]
-        self._notes = [f"this bank has no {nodes_text(missing_nodes)}"] if missing_nodes else []
+        self._notes = [f"this bank has no {prints.nodes_text(missing_nodes)}"] if missing_nodes else []
         self._seen_versions = SeenVersions()
         self._concurrency_limit = asyncio.Semaphore(CONCURRENT_MAX)
 
@@ -119,14 +113,14 @@ class _Run:
         await self._set_up_nodes()
         results: list[CommandResult] = []
         busy_s = 0.0  # the time during which transfers or reads were in progress
-        for segment in segments(self._test_set.commands):
-            first_command = segment[0]
-            if first_command.is_fault:  # F, R or LF, which is alone in its segment
-                results.append(await self._fail_or_recover(first_command))
-                self._report_progress()
+        for are_faults, commands in groupby(self._test_set.commands, key=lambda command: command.is_fault):
+            if are_faults:
+                for command in commands:
+                    results.append(await self._fail_or_recover(command))
+                    self._report_progress()
                 continue
             started_at = time.perf_counter()
-            results += await self._run_concurrently(segment)
+            results += await self._run_concurrently(commands)
             busy_s += time.perf_counter() - started_at
         await self._wait_for_replicas("the end")
         await self._resolve_transfers()
@@ -173,16 +167,12 @@ class _Run:
         try:
             await self._admin.wait_led_by(leader_by_cluster, LEADER_TIMEOUT_S)
         except TimeoutError:
-            nodes = nodes_text(sorted(leader_by_cluster.values()))
+            nodes = prints.nodes_text(sorted(leader_by_cluster.values()))
             self._notes.append(f"{nodes} did not all lead {LEADER_TIMEOUT_S:g} s after the start")
         await self._admin.hold(self._topology.nodes, span_s=0)
 
     def _clusters_with_majority(self) -> set[ClusterId]:
-        return {
-            cluster.id
-            for cluster in self._topology.clusters
-            if sum(node in self._live_nodes for node in cluster.members) >= majority(len(cluster.members))
-        }
+        return {each.id for each in self._topology.clusters if each.has_majority(self._live_nodes)}
 
     async def _fail_or_recover(self, command: Command) -> CommandResult:
         """Run F, R or LF as a barrier: after all earlier commands have finished, before later ones begin."""
@@ -203,18 +193,10 @@ class _Run:
             await self._admin.call(node, "recover")
             self._live_nodes.add(node)
             await self._resolve_transfers()
-        latency_ms = (time.perf_counter() - started_at) * 1e3
         reason = None if command.node else f"n{node} was the leader"
-        return CommandResult(
-            command.text,
-            None,
-            command.kind,
-            "ok",
-            reason=reason,
-            latency_ms=latency_ms,
-            node=node,
-            at_us=at_us,
-        )
+        result = CommandResult(command.text, None, command.kind, "ok", reason=reason, node=node, at_us=at_us)
+        result.latency_ms = (time.perf_counter() - started_at) * 1e3
+        return result
 
     async def _find_leader(self) -> NodeId:
         """The leader of a bank that began with one cluster; 0 if it has none, or began with several."""
@@ -223,9 +205,7 @@ class _Run:
 
     async def _wait_for_replicas(self, next_step: str) -> None:
         """Wait until the live replicas of clusters with a majority have applied all answered transactions."""
-        clusters = [
-            self._topology.cluster_by_id[cluster] for cluster in sorted(self._clusters_with_majority())
-        ]
+        clusters = [each for each in self._topology.clusters if each.has_majority(self._live_nodes)]
         try:
             await settle(self._admin, clusters, self._live_nodes, self._answered_tx_ids, SETTLE_TIMEOUT_S)
         except TimeoutError:
@@ -236,7 +216,7 @@ class _Run:
 
     # --- commands ---------------------------------------------------------
 
-    async def _run_concurrently(self, commands: Sequence[Command]) -> list[CommandResult]:
+    async def _run_concurrently(self, commands: Iterable[Command]) -> list[CommandResult]:
         """Run transfers and reads: in file order if they share an account, otherwise at the same time."""
         last_task_by_account: dict[AccountId, asyncio.Task[CommandResult]] = {}
         tasks: list[asyncio.Task[CommandResult]] = []
@@ -260,12 +240,7 @@ class _Run:
         try:
             if predecessors:
                 await asyncio.wait(predecessors)
-            no_majority_reason = self._no_majority_reason(command)
-            at_us = time.time_ns() // 1_000
-            result = await self._execute(command, lacks_majority=no_majority_reason is not None)
-            result.at_us = at_us
-            if no_majority_reason is not None and not result.answered:
-                result.reason = no_majority_reason
+            result = await self._execute(command)
             self._report_progress()
             return result
         finally:
@@ -274,79 +249,60 @@ class _Run:
     def _no_majority_reason(self, command: Command) -> str | None:
         for account in command.accounts:
             cluster = self._topology.cluster_by_id.get(self._client.directory.owner(account) or 0)
-            if cluster is None:
-                continue
-            live_members = [node for node in cluster.members if node in self._live_nodes]
-            if len(live_members) < majority(len(cluster.members)):
-                member_range = f"n{cluster.members[0]}-n{cluster.members[-1]}"
-                live_text = nodes_text(live_members) or "none"
-                return f"cluster {cluster.id} has no majority ({live_text} of {member_range})"
+            if cluster is not None and not cluster.has_majority(self._live_nodes):
+                return prints.no_majority_text(cluster, self._live_nodes)
         return None
 
-    async def _execute(self, command: Command, lacks_majority: bool) -> CommandResult:
-        level_name = command.level.name.lower()
-        expects_no_answer = lacks_majority and command.level in (Level.LINEARIZABLE, Level.LEASE)
+    async def _execute(self, command: Command) -> CommandResult:
+        no_majority_reason = self._no_majority_reason(command)
+        level_name, at_us = command.level.name.lower(), time.time_ns() // 1_000
+        result = CommandResult(
+            command.text, level_name, command.kind, REFUSED, accounts=command.accounts, at_us=at_us
+        )
+        answer: ReadValues | TxResult
         try:
             if command.kind == "read":
-                deadline_s = self._deadline_s
-                if expects_no_answer:
-                    deadline_s = min(deadline_s, NO_MAJORITY_DEADLINE_S)
-                is_ryw = command.level == Level.RYW  # read your writes
-                read_values = await self._client.read(
-                    command.accounts,
-                    command.level,
-                    bound_ms=BOUND_MS_DEFAULT if command.level == Level.BOUNDED else 0,
-                    versions=self._seen_versions.versions(command.accounts) if is_ryw else (),
-                    deadline_s=deadline_s,
-                )
-                # Later RYW reads must see at least these versions.
-                self._seen_versions.note_versions(
-                    (account, version) for account, (version, _) in read_values.values.items()
-                )
-                return self._read_result(command, level_name, read_values)
-            sender, receiver = command.accounts
-            legs = transfer_legs(sender, receiver, command.amount)
-            tx_result = await submit_until(self._client, legs, self._deadline_s, keep=self._keep)
-            self._seen_versions.note(tx_result.accounts)
+                answer = await self._read(command, result, lacks_majority=no_majority_reason is not None)
+            else:
+                answer = await self._transfer(command, result)
         except (ClientError, ValueError) as error:
-            reason = str(error)
-            return CommandResult(
-                command.text, level_name, command.kind, REFUSED, reason=reason, accounts=command.accounts
-            )
-        return self._transfer_result(command, level_name, tx_result)
+            result.reason = str(error)
+        else:
+            result.outcome, result.latency_ms = answer.outcome, answer.latency_ms
+            result.reason = answer.detail or answer.reason
+        if no_majority_reason is not None and not result.answered:
+            result.reason = no_majority_reason
+        return result
 
-    def _transfer_result(self, command: Command, level_name: str, tx_result: TxResult) -> CommandResult:
+    async def _read(self, command: Command, result: CommandResult, lacks_majority: bool) -> ReadValues:
+        deadline_s = self._deadline_s
+        if lacks_majority and command.level in (Level.LINEARIZABLE, Level.LEASE):
+            deadline_s = min(deadline_s, NO_MAJORITY_DEADLINE_S)
+        is_ryw = command.level == Level.RYW  # read your writes
+        read = await self._client.read(
+            command.accounts,
+            command.level,
+            bound_ms=BOUND_MS_DEFAULT if command.level == Level.BOUNDED else 0,
+            versions=self._seen_versions.versions(command.accounts) if is_ryw else (),
+            deadline_s=deadline_s,
+        )
+        # Later RYW reads must see at least these versions.
+        self._seen_versions.note_versions((account, version) for account, (version, _) in read.values.items())
+        if read.outcome == "ok":
+            _version, result.balance = read.values[command.accounts[0]]
+            result.answered = True
+        return read
+
+    async def _transfer(self, command: Command, result: CommandResult) -> TxResult:
+        sender, receiver = command.accounts
+        legs = transfer_legs(sender, receiver, command.amount)
+        tx_result = await submit_until(self._client, legs, self._deadline_s, keep=self._keep)
+        self._seen_versions.note(tx_result.accounts)
         self._record_if_answered(tx_result)
-        command_result = CommandResult(
-            command.text,
-            level_name,
-            command.kind,
-            tx_result.outcome,
-            reason=tx_result.detail or tx_result.reason,
-            latency_ms=tx_result.latency_ms,
-            answered=tx_result.final,
-            tx=str(tx_result.id),
-            accounts=command.accounts,
-        )
+        result.answered, result.tx = tx_result.final, str(tx_result.id)
         if tx_result.outcome == UNKNOWN:
-            self._unresolved_transfers.append((command_result, tx_result))
-        return command_result
-
-    def _read_result(self, command: Command, level_name: str, read_values: ReadValues) -> CommandResult:
-        balance = None
-        if read_values.outcome == "ok":
-            _version, balance = read_values.values[command.accounts[0]]
-        return CommandResult(
-            command.text,
-            level_name,
-            command.kind,
-            read_values.outcome,
-            reason=read_values.detail or read_values.reason,
-            balance=balance,
-            latency_ms=read_values.latency_ms,
-            answered=read_values.outcome == "ok",
-            accounts=command.accounts,
-        )
+            self._unresolved_transfers.append((result, tx_result))
+        return tx_result
 
     def _record_if_answered(self, tx_result: TxResult) -> None:
         if tx_result.final:
@@ -378,11 +334,8 @@ class _Run:
     # --- the report -------------------------------------------------------
 
     async def _read_balances(self) -> dict[str, dict[str, int]]:
-        used_accounts = sorted(
-            {account for command in self._test_set.commands for account in command.accounts}
-        )
         accounts_by_cluster: dict[ClusterId, list[AccountId]] = {}
-        for account in used_accounts:
+        for account in self._test_set.accounts:
             cluster = self._client.directory.owner(account)
             if cluster is not None:
                 accounts_by_cluster.setdefault(cluster, []).append(account)
@@ -400,19 +353,3 @@ class _Run:
             for cluster, views in (await prints.new_views(self._admin)).items()
             for view in views
         ]
-
-
-def segments(commands: Sequence[Command]) -> list[list[Command]]:
-    """Split the commands into groups that may run concurrently. Each F, R or LF is alone in its group."""
-    groups: list[list[Command]] = []
-    for command in commands:
-        follows_fault = bool(groups) and groups[-1][0].is_fault
-        if not groups or command.is_fault or follows_fault:
-            groups.append([command])
-        else:
-            groups[-1].append(command)
-    return groups
-
-
-def nodes_text(nodes: Iterable[NodeId]) -> str:
-    return ", ".join(f"n{node}" for node in nodes)
