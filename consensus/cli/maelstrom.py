@@ -6,6 +6,7 @@ import contextlib
 import random
 import re
 from collections.abc import Iterable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -39,6 +40,7 @@ from consensus.course.maelstrom.workloads.list_order import MODELS
 from consensus.course.maelstrom.workloads.transactions import Transactions
 from consensus.supervisor.temporary_bank import to_stderr
 from consensus.trace.recorder import SEGMENT_SUFFIX
+from consensus.wording import counted
 
 NODES_MAX: Final = 100
 CLIENTS_MAX: Final = 1_000
@@ -266,31 +268,30 @@ async def _test(plan: Plan, options: dict[str, Any], write_page: WritePage) -> i
 
 
 def _print_result(result: Result, saved_files: list[Path]) -> None:
-    console = table_console()
+    say = partial(table_console().print, markup=False)
     verdict = "no verdict" if result.verdict == "unknown" else result.verdict
-    nodes_text = f"{result.nodes} node{'s' if result.nodes > 1 else ''}"
-    console.print(f"{verdict}: {result.workload} on {nodes_text}", markup=False)
+    say(f"{verdict}: {result.workload} on {counted(result.nodes, 'node')}")
     for kind, counts in result.counts.items():
         summary = ", ".join(f"{count:,} {name}" for name, count in counts.items() if count)
-        console.print(f"  {kind}: {summary}", markup=False)
+        say(f"  {kind}: {summary}")
     for name, text in result.figures.items():
-        console.print(f"  {name}: {text}", markup=False)
+        say(f"  {name}: {text}")
     for remark in result.remarks:
-        console.print(f"  remark: {remark}", markup=False)
+        say(f"  remark: {remark}")
     for file in saved_files:
-        console.print(f"  saved: {file}", markup=False)
+        say(f"  saved: {file}")
     for doubt in result.doubts:
-        console.print(f"not judged: {doubt}", markup=False)
+        say(f"not judged: {doubt}")
     if result.failure:
-        console.print(result.failure, markup=False)
+        say(result.failure)
     anomaly_counts = dict(result.found)  # the number of anomalies of each kind
     for anomaly in result.anomalies:
         # Only the first anomaly of each kind shows the count.
         count = anomaly_counts.pop(anomaly.kind, 0)
         count_suffix = f" ({count:,} of this kind)" if count > 1 else ""
-        console.print(f"{anomaly.kind}: {anomaly.text}{count_suffix}", markup=False)
+        say(f"{anomaly.kind}: {anomaly.text}{count_suffix}")
         for line in anomaly.evidence:
-            console.print(f"  {line}", markup=False)
+            say(f"  {line}")
 
 
 def _save_paths(file: Path) -> list[Path]:
@@ -314,9 +315,7 @@ def _build_plan(options: dict[str, Any], data_folder: Path) -> Plan:
     if options["save"] is not None:
         for file in _save_paths(options["save"]):
             require_writable("--save", file, command[0])
-    memory_gb = options["memory"]
-    if memory_gb is None:
-        memory_gb = memory_limit_gb()
+    memory_gb = memory_limit_gb() if options["memory"] is None else options["memory"]
     network_conditions = Conditions(
         _require_in_range("--latency", options["latency"], 0, 60_000),
         options["latency_dist"],
@@ -339,9 +338,7 @@ def _build_plan(options: dict[str, Any], data_folder: Path) -> Plan:
         recorded=options["save"] is not None,
         faults=faults,
         names=names,
-        recovery_s=None
-        if recovery_s is None
-        else _require_in_range("--recovery-time", recovery_s, 0, _DAY_S),
+        recovery_s=recovery_s and _require_in_range("--recovery-time", recovery_s, 0, _DAY_S),
     )
 
 
@@ -393,7 +390,7 @@ def _isolated(plan: Plan) -> Iterator[Plan]:
         raise UsageError(f"--isolate: {error}") from error
 
 
-def _require_in_range(option: str, value: Any, minimum: float, maximum: float) -> Any:
+def _require_in_range[Number: float](option: str, value: Number, minimum: float, maximum: float) -> Number:
     if not minimum <= value <= maximum:
         raise UsageError(f"{option}: must be from {minimum:g} to {maximum:g}, not {value:g}")
     return value
@@ -404,15 +401,13 @@ def _parse_client_count(text: str, nodes: int) -> int:
     if match is None:
         raise UsageError(f"--concurrency: {text} is neither a number nor a per-node count such as 2n")
     count, is_per_node = int(match[1]), bool(match[2])
-    clients: int = _require_in_range("--concurrency", count * nodes if is_per_node else count, 1, CLIENTS_MAX)
-    return clients
+    return _require_in_range("--concurrency", count * nodes if is_per_node else count, 1, CLIENTS_MAX)
 
 
 def _parse_availability(text: str | None) -> float | None:
     if text is None:
         return None
     try:
-        share: float = _require_in_range("--availability", 1.0 if text == "total" else float(text), 0, 1)
+        return _require_in_range("--availability", 1.0 if text == "total" else float(text), 0, 1)
     except ValueError:
         raise UsageError(f"--availability: {text} is neither a number nor total") from None
-    return share

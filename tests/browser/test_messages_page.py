@@ -29,7 +29,7 @@ def write_report(folder: Path) -> Path:
     for message, kind in zip(messages[:2], ("add", "add_ok"), strict=True):
         recording.sent(message, kind)
         recording.received(message, kind)
-    recording.cut("n0", "n1")
+    recording.link_changed("link.cut", "n0", "n1")
     recording.lost(messages[2], "gossip", "cut")
     recording.add_verdict([("n1 lacks 1 of 1 values: 7", 0)])
     recording.write(folder / "run.ndjson.gz")

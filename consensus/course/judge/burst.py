@@ -3,6 +3,7 @@
 import asyncio
 import itertools
 import time
+from bisect import bisect_left
 from collections.abc import Sequence
 from functools import partial
 from typing import Final, NamedTuple
@@ -17,14 +18,11 @@ from consensus.course.judge.program import Program, ProgramError, now_us
 from consensus.course.judge.protocol import (
     ABORTED,
     COMMITTED,
-    LATE,
-    MALFORMED,
     UNKNOWN,
     UNSUPPORTED,
     BalanceAnswer,
     PrintBalanceAnswer,
     Reply,
-    TransferAnswer,
     nodes_text,
 )
 from consensus.course.judge.set_run import Attempt, Rules, check, send_transfer, start_bank, transfer_of
@@ -63,10 +61,6 @@ class Burst(TestSet, frozen=True):
     killed: int = 0
     paused: int = 0
 
-    @property
-    def accounts(self) -> list[int]:
-        return sorted({account for command in self.commands for account in command.accounts})
-
 
 class Answer(msgspec.Struct, frozen=True):
     """A command with the program's reply, and the times at which it was sent and answered.
@@ -82,11 +76,7 @@ class Answer(msgspec.Struct, frozen=True):
 
     @property
     def has_unknown_outcome(self) -> bool:
-        value = self.reply.value
-        is_reported_unknown = isinstance(value, TransferAnswer) and value.result == UNKNOWN
-        return self.command.kind == "transfer" and (
-            is_reported_unknown or self.reply.error in (LATE, MALFORMED)
-        )
+        return self.command.kind == "transfer" and outcome_of(self.reply) == UNKNOWN
 
 
 class BurstLog:
@@ -112,16 +102,14 @@ class BurstLog:
             raise TooManyOrdersError
         if is_linearizable:
             return None
-        low, high = 0, len(answers)  # the first `low` answers are linearizable, the first `high` are not
-        while high - low > 1:
-            middle = (low + high) // 2
-            if self._is_linearizable(answers[:middle], STATES_MAX) is not False:
-                low = middle
-            else:
-                high = middle
-        earlier_answers, wrong_answer = answers[:low], answers[low]
+
+        def is_contradictory(count: int) -> bool:
+            return self._is_linearizable(answers[:count], STATES_MAX) is False
+
+        number = bisect_left(range(len(answers)), True, lo=1, key=is_contradictory)
+        *earlier_answers, wrong_answer = answers[:number]
         return Lost(
-            f"answer {high} of {len(answers)}",
+            f"answer {number} of {len(answers)}",
             wrong_answer.command.text,
             self._describe_correct_answers(earlier_answers, wrong_answer),
             str(wrong_answer.reply),
@@ -204,8 +192,7 @@ def _take(step: _Step, balances: dict[int, int]) -> dict[int, int] | None:
 
 
 def _may_take_effect(answer: Answer) -> bool:
-    value = answer.reply.value
-    return answer.has_unknown_outcome or (isinstance(value, TransferAnswer) and value.result == COMMITTED)
+    return answer.has_unknown_outcome or outcome_of(answer.reply) == COMMITTED
 
 
 class BurstRun:

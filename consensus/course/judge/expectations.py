@@ -4,12 +4,12 @@ The course requires that a transfer commits only if each cluster that it touches
 A failed node keeps its data. If a correct program could give several answers, all of them are accepted.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from consensus.protocol.topology import Cluster, Topology
-from consensus.protocol.types import majority
+from consensus.course.testset.prints import no_majority_text
+from consensus.protocol.topology import Topology
 
 UNKNOWN_OUTCOMES_MAX: Final = 8
 """A group with more unknown outcomes than this is not judged, because it has too many possible states."""
@@ -187,16 +187,11 @@ class Expectations:
         cluster = self.topology.initial_owner(account)
         return () if cluster is None else cluster.members
 
-    def has_majority(self, cluster: Cluster) -> bool:
-        return sum(node in self.live for node in cluster.members) >= majority(len(cluster.members))
-
     def describe_lost_majority(self, accounts: Iterable[int]) -> str:
         """Describe a cluster of ``accounts`` that has no majority; empty if all have one."""
         for cluster in map(self.topology.initial_owner, accounts):
-            if cluster is not None and not self.has_majority(cluster):
-                members = cluster.members
-                live_names = ", ".join(f"n{node}" for node in members if node in self.live) or "none"
-                return f"cluster {cluster.id} has no majority ({live_names} of n{members[0]}-n{members[-1]})"
+            if cluster is not None and not cluster.has_majority(self.live):
+                return no_majority_text(cluster, self.live)
         return ""
 
     def fail(self, node: int) -> None:
@@ -252,11 +247,9 @@ class Expectations:
                     reached_accounts.update(transfer_accounts)
         return False
 
-    def can_decide(self, accounts: Iterable[int]) -> bool:
+    def can_decide(self, accounts: Sequence[int]) -> bool:
         """Whether a correct bank must be able to answer a request for these accounts."""
-        requested_accounts = tuple(accounts)
-        has_majorities = not self.describe_lost_majority(requested_accounts)
-        return has_majorities and not self.may_be_locked(requested_accounts)
+        return not self.describe_lost_majority(accounts) and not self.may_be_locked(accounts)
 
     # --- what nodes hold --------------------------------------------------
 

@@ -32,17 +32,14 @@ def hidden_sets(seed: int, topology: Topology) -> list[TestSet]:
 
     For a given topology, a set depends only on ``seed`` and the set's number.
     """
-    sequential_sets = [
-        _generate_sequential_set(number, Random(f"{seed}/{number}"), topology)
-        for number in range(FIRST_NUMBER, FIRST_NUMBER + SEQUENTIAL_SETS)
-    ]
-    first_burst_number = FIRST_NUMBER + SEQUENTIAL_SETS
-    return sequential_sets + [
-        _generate_burst(
-            number, Random(f"{seed}/{number}"), topology, with_faults=(number - first_burst_number) % 2 == 1
-        )
-        for number in range(first_burst_number, first_burst_number + BURST_SETS)
-    ]
+    sets: list[TestSet] = []
+    for number in range(FIRST_NUMBER, FIRST_NUMBER + SEQUENTIAL_SETS + BURST_SETS):
+        random, burst_index = Random(f"{seed}/{number}"), number - FIRST_NUMBER - SEQUENTIAL_SETS
+        if burst_index < 0:
+            sets.append(_generate_sequential_set(number, random, topology))
+        else:
+            sets.append(_generate_burst(number, random, topology, with_faults=burst_index % 2 == 1))
+    return sets
 
 
 def _pick_accounts(random: Random, topology: Topology) -> list[int]:

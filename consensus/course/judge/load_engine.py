@@ -172,7 +172,7 @@ class LoadCheck:
                 if balance is not None:
                     balances[account] = balance
 
-        readers = [asyncio.create_task(read_remaining()) for _ in range(self._requests.outstanding_max)]
+        readers = [asyncio.create_task(read_remaining()) for _ in range(OUTSTANDING_MAX)]
         try:
             await asyncio.gather(*readers)
         finally:
@@ -326,12 +326,10 @@ class Requests:
     The future ``ended`` gets an exception once the program cannot answer any more.
     """
 
-    outstanding_max = OUTSTANDING_MAX
-
     def __init__(self, program: Program) -> None:
         self.ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._program = program
-        self._free_slots = asyncio.Semaphore(self.outstanding_max)
+        self._free_slots = asyncio.Semaphore(OUTSTANDING_MAX)
         self._last_answer_at_s = 0.0
 
     async def ask(self, op: str, **fields: Any) -> Reply:

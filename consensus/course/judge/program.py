@@ -6,7 +6,7 @@ import errno
 import itertools
 import signal
 import time
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
 from typing import Any, Final
 
 import msgspec
@@ -173,20 +173,7 @@ class Program:
     # --- output -----------------------------------------------------------
 
     async def _read_stdout(self) -> None:
-        """Read answers until EOF or until the process exits, and then fail the pending requests.
-
-        EOF alone is not enough, because the process's children may keep stdout open after it has exited.
-        """
-        read_task = asyncio.create_task(self._read_lines())
-        exit_task = asyncio.create_task(wait_for_exit(self._process))
-        try:
-            await asyncio.wait((read_task, exit_task), return_when=asyncio.FIRST_COMPLETED)
-            await asyncio.wait((read_task, exit_task), timeout=_DRAIN_S)
-            violation = read_task.result() if read_task.done() else ""
-            self._fail_pending(violation or self._exit_reason())
-        finally:
-            read_task.cancel()
-            exit_task.cancel()
+        self._fail_pending(await violation_in(self._read_lines(), self._process) or self._exit_reason())
 
     async def _read_lines(self) -> str:
         assert self._process.stdout is not None
@@ -251,10 +238,8 @@ class Program:
     # --- shutdown ---------------------------------------------------------
 
     def _exit_reason(self) -> str:
-        status = self._process.returncode
-        if status is None:
-            return "it closed its standard output; keep it open until standard input ends"
-        return f"it {how_ended(status)}; keep it running until standard input ends"
+        state = "open" if self._process.returncode is None else "running"
+        return f"it {how_ended(self._process)}; keep it {state} until standard input ends"
 
     def end(self, cause: str) -> None:
         """Kill the program because it breaks a rule; further requests fail with ``cause``."""
@@ -287,16 +272,42 @@ class Program:
                 f"{len(survivors)}, with the ids {some_pids}",
             )
         self.descendants.kill()
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await cancel_and_wait(*self._tasks)
         await discard_output(self._process)
 
 
-async def wait_for_exit(process: asyncio.subprocess.Process) -> None:
-    """Wait until a process has exited. Unlike :meth:`Process.wait`, do not wait for its pipes to close."""
-    while process.returncode is None:  # noqa: ASYNC110  (there is no event to wait for)
-        await asyncio.sleep(_POLL_S)
+async def start_process(command: Sequence[str], **options: Any) -> asyncio.subprocess.Process:
+    pipe = asyncio.subprocess.PIPE
+    return await asyncio.create_subprocess_exec(
+        *command, stdin=pipe, stdout=pipe, stderr=pipe, start_new_session=True, **options
+    )
+
+
+async def violation_in(reading: Coroutine[Any, Any, str], process: asyncio.subprocess.Process) -> str:
+    """The violation of the protocol that ``reading`` returns, or "" once the output or the process ends.
+
+    EOF alone is not enough, because the process's children may keep stdout open after it has exited.
+    """
+
+    async def wait_for_exit() -> None:  # `Process.wait` would also wait for the pipes to close
+        while process.returncode is None:  # noqa: ASYNC110  (there is no event to wait for)
+            await asyncio.sleep(_POLL_S)
+
+    read_task, exit_task = asyncio.create_task(reading), asyncio.create_task(wait_for_exit())
+    try:
+        await asyncio.wait((read_task, exit_task), return_when=asyncio.FIRST_COMPLETED)
+        # One task is done. Give the other a moment, so that the right cause is reported.
+        await asyncio.wait((read_task, exit_task), timeout=_DRAIN_S)
+        return read_task.result() if read_task.done() else ""
+    finally:
+        read_task.cancel()
+        exit_task.cancel()
+
+
+async def cancel_and_wait(*tasks: asyncio.Task[None]) -> None:
+    for task in tasks:
+        task.cancel()
+    await asyncio.gather(*tasks, return_exceptions=True)
 
 
 async def discard_output(process: asyncio.subprocess.Process) -> None:
@@ -310,7 +321,9 @@ async def discard_output(process: asyncio.subprocess.Process) -> None:
     await process.wait()
 
 
-def how_ended(status: int) -> str:
+def how_ended(process: asyncio.subprocess.Process) -> str:
+    if (status := process.returncode) is None:
+        return "closed its standard output"
     return f"ended by {signal.Signals(-status).name}" if status < 0 else f"ended with exit status {status}"
 
 
@@ -324,14 +337,7 @@ async def running(
     """Run a program during the block; then close its stdin and stop all its processes."""
     with Descendants.watch() as descendants:
         try:
-            process = await asyncio.create_subprocess_exec(
-                *command,
-                stdin=asyncio.subprocess.PIPE,
-                stdout=asyncio.subprocess.PIPE,
-                stderr=asyncio.subprocess.PIPE,
-                limit=LINE_MAX,
-                start_new_session=True,
-            )
+            process = await start_process(command, limit=LINE_MAX)
         except OSError as error:
             if error.errno in _MACHINE_ERRORS:
                 raise

@@ -8,14 +8,11 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from consensus.course.judge.answers import VALUES_SHOWN_MAX, Allowed
+from consensus.course.judge.answers import VALUES_SHOWN_MAX, Allowed, outcome_of
 from consensus.course.judge.marks import SetMarks
 from consensus.course.judge.program import Witness, now_us
 from consensus.course.judge.protocol import (
     ABORTED,
-    LATE,
-    MALFORMED,
-    UNKNOWN,
     Database,
     PrintBalanceAnswer,
     Reply,
@@ -103,22 +100,11 @@ class SetRecording(Witness):
             **({"cl": cluster.id} if cluster else {}),
         }
         self._add_event("tx.submit", sent_us, **transfer_fields)
-        outcome: str
-        if isinstance(reply.value, TransferAnswer):
-            outcome, why = reply.value.result, reply.value.reason or ""
-        elif reply.error in (LATE, MALFORMED):
-            outcome, why = UNKNOWN, str(reply)
-        else:
-            outcome, why = ABORTED, str(reply)
+        outcome = outcome_of(reply) or ABORTED
+        why = reply.value.reason if isinstance(reply.value, TransferAnswer) else str(reply)
         latency_ms = round((self._last_answer_us - sent_us) / 1e3, 3)
-        self._add_event(
-            "tx.reply",
-            self._last_answer_us,
-            **transfer_fields,
-            outcome=outcome,
-            ms=latency_ms,
-            **({"why": why} if why else {}),
-        )
+        result = {"outcome": outcome, "ms": latency_ms, **({"why": why} if why else {})}
+        self._add_event("tx.reply", self._last_answer_us, **transfer_fields, **result)
 
     def _add_request(self, op: str, fields: dict[str, Any], sent_us: int, reply: Reply) -> None:
         accounts = [fields[name] for name in ("from", "to", "account") if name in fields]
@@ -165,15 +151,14 @@ class SetRecording(Witness):
 
     def write(self, path: Path) -> None:
         self._add_lost_marks()
-        early_end_reason = self._marks.ended
-        if early_end_reason:
-            self._add_event("mark", now_us(), text=f"The set ended early: {early_end_reason}")
-            for line in self._marks.errors:
-                self._add_event("mark", now_us(), text=f"Standard error: {line}"[:TEXT_MAX])
-        if self._marks.forfeited:
-            self._add_event("mark", now_us(), text=f"No marks: {self._marks.forfeited}")
-        score, full_score = self._marks.marks, self._marks.of
-        self._add_event("mark", now_us(), text=f"{score} of {full_score} marks")
+        marks, captions = self._marks, []
+        if marks.ended:
+            captions.append(f"The set ended early: {marks.ended}")
+            captions += (f"Standard error: {line}"[:TEXT_MAX] for line in marks.errors)
+        if marks.forfeited:
+            captions.append(f"No marks: {marks.forfeited}")
+        for text in (*captions, f"{marks.marks} of {marks.of} marks"):
+            self._add_event("mark", now_us(), text=text)
         self._left_out_count += len(self._requests[EVENTS_MAX:])
         order = {"ctl": 1, "mark": 2}  # of events at the same instant
         events = self._events + self._requests[:EVENTS_MAX]

@@ -215,9 +215,8 @@ class SetRun:
 
         Each account can cost at most one mark.
         """
-        named_accounts = {account for command in self._test_set.commands for account in command.accounts}
         # A set may name an account that does not exist. Such an account has no cluster members.
-        accounts = [account for account in sorted(named_accounts) if self._expectations.members(account)]
+        accounts = [account for account in self._test_set.accounts if self._expectations.members(account)]
         self._marks.reference = self._reference_balances(accounts)
         for account in _sample_evenly(accounts):
             if self._all_marks_lost:
@@ -235,8 +234,7 @@ class SetRun:
 
     def _reference_balances(self, accounts: Sequence[int]) -> dict[int, dict[int, int]]:
         topology = self._topology
-        cluster_count, nodes_per_cluster = len(topology.clusters), len(topology.clusters[0].members)
-        oracle = Oracle(cluster_count, nodes_per_cluster, topology.accounts, topology.initial_balance)
+        oracle = Oracle(*BankSize.of(topology), topology.accounts, topology.initial_balance)
         balances = oracle.run(self._initially_live_nodes, self._executed_commands).balances
         return {account: balances[account] for account in accounts}
 
@@ -294,11 +292,10 @@ async def start_bank(
     program: Program, topology: Topology, live: Sequence[int], marks: SetMarks, rules: Rules
 ) -> list[psutil.Process]:
     """Reset the program to a new bank. Returns the process of each node, or none if it does not name them."""
-    size = BankSize(len(topology.clusters), len(topology.clusters[0].members))
     reply = await program.reset(topology, live)
     marks.began = reply.error != LATE  # a set counts as begun once the reset is answered
     if not isinstance(reply.value, ResetAnswer):
-        raise ControlRequestError(f"reset to {size} was answered with {reply}")
+        raise ControlRequestError(f"reset to {BankSize.of(topology)} was answered with {reply}")
     pids = reply.value.pids
     process_by_pid = program.processes_by_pid(rules.is_isolated) if pids else {}
     if len(pids) == len(set(pids)) == len(topology.nodes) and process_by_pid.keys() >= set(pids):

@@ -13,7 +13,13 @@ import msgspec
 import psutil
 
 from consensus.course.judge.descendants import Descendants
-from consensus.course.judge.program import discard_output, how_ended, wait_for_exit
+from consensus.course.judge.program import (
+    cancel_and_wait,
+    discard_output,
+    how_ended,
+    start_process,
+    violation_in,
+)
 from consensus.course.maelstrom.network import Message, MessageError, Network
 from consensus.supervisor.process_lifetime import make_die_with_parent_hook
 
@@ -24,8 +30,7 @@ UNREAD_MAX: Final = 64 << 20
 LOG_MAX: Final = 64 << 20
 STDERR_LINES_SHOWN: Final = 8
 EXCERPT_MAX: Final = 120
-_DRAIN_S: Final = 0.5
-"""How long to wait for a pipe to empty or close, or for a node to exit once its output has ended."""
+_CLOSE_S: Final = 0.5
 
 type OnLog = Callable[[str, str], None]
 """Called with the name of a node and a line of its standard error."""
@@ -58,7 +63,7 @@ class Cluster:
             log_path = self._logs / f"{name}.log"
             log = unless_started.enter_context(log_path.open("ab" if name in self.nodes else "wb"))
             try:
-                process = await _start_process(self._command)
+                process = await start_process(self._command, preexec_fn=make_die_with_parent_hook())
             except OSError as error:
                 raise NodeError(f"{self._command[0]} cannot be started: {error.strerror}") from error
             unless_started.pop_all()
@@ -69,12 +74,6 @@ class Cluster:
         self.network.leave(name)
         self.nodes[name].send_signal(signal.SIGKILL)
         await self.nodes[name].finish()
-
-    def pause(self, name: str) -> None:
-        self.nodes[name].send_signal(signal.SIGSTOP)
-
-    def resume(self, name: str) -> None:
-        self.nodes[name].send_signal(signal.SIGCONT)
 
     def pids(self) -> list[int]:
         return [node.process.pid for node in self.nodes.values() if node.process.returncode is None]
@@ -132,26 +131,9 @@ class NodeProcess:
             self._stdin.write(msgspec.json.encode(message) + b"\n")
 
     async def _supervise(self) -> None:
-        """Forward the node's output, and fail the run if the node exits or violates the protocol.
-
-        The exit is awaited separately, because EOF never comes while a child process keeps stdout open.
-        """
-        stdout_task = asyncio.create_task(self._forward_stdout())
-        exit_task = asyncio.create_task(wait_for_exit(self.process))
-        try:
-            await asyncio.wait((stdout_task, exit_task), return_when=asyncio.FIRST_COMPLETED)
-            # One task is done. Give the other a moment, so that the right cause is reported.
-            await asyncio.wait((stdout_task, exit_task), timeout=_DRAIN_S)
-            violation = stdout_task.result() if stdout_task.done() else ""
-            if violation:
-                self._fail(violation)
-            elif self.process.returncode is None:
-                self._fail("closed its standard output; a node runs until it is stopped")
-            else:
-                self._fail(f"{how_ended(self.process.returncode)}; a node runs until it is stopped")
-        finally:
-            stdout_task.cancel()
-            exit_task.cancel()
+        """Forward the node's output, and fail the run if the node exits or violates the protocol."""
+        violation = await violation_in(self._forward_stdout(), self.process)
+        self._fail(violation or f"{how_ended(self.process)}; a node runs until it is stopped")
 
     async def _forward_stdout(self) -> str:
         partial_line = bytearray()
@@ -197,12 +179,10 @@ class NodeProcess:
 
     async def finish(self) -> None:
         """Close the node's pipes and its log. The process must have been killed already."""
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await cancel_and_wait(*self._tasks)
         self._stdin.close()
         with contextlib.suppress(ConnectionError, TimeoutError):  # unread input may be left in the pipe
-            async with asyncio.timeout(_DRAIN_S):
+            async with asyncio.timeout(_CLOSE_S):
                 await self._stdin.wait_closed()
         await discard_output(self.process)
         self._log.close()
@@ -226,15 +206,3 @@ async def running_cluster(
                 cluster.failure.exception()  # retrieve the exception, or asyncio logs a warning about it
             else:
                 cluster.failure.cancel()
-
-
-async def _start_process(command: Sequence[str]) -> asyncio.subprocess.Process:
-    return await asyncio.create_subprocess_exec(
-        *command,
-        stdin=asyncio.subprocess.PIPE,
-        stdout=asyncio.subprocess.PIPE,
-        stderr=asyncio.subprocess.PIPE,
-        limit=CHUNK_BYTES,
-        start_new_session=True,
-        preexec_fn=make_die_with_parent_hook(),  # the node dies when this process exits
-    )

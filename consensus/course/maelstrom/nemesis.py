@@ -4,12 +4,14 @@ import asyncio
 import contextlib
 import itertools
 import random
+import signal
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
+from dataclasses import dataclass
 from typing import Final
 
 from consensus.course.maelstrom.cluster import Cluster
-from consensus.course.maelstrom.recording import Recording
+from consensus.course.maelstrom.network import Observer
 from consensus.verification.checker.history import FOREVER_NS
 
 PARTITION, KILL, PAUSE = FAULTS = ("partition", "kill", "pause")
@@ -20,25 +22,20 @@ The first fault always lasts this long, so that every run has a long fault.
 """
 
 
+@dataclass
 class Nemesis:
     """Injects one fault after another. A killed node is in ``down`` until it has been initialized again."""
 
-    def __init__(
-        self,
-        nodes: Sequence[str],
-        rng: random.Random,
-        clock_ns: Callable[[], int],
-        initialize: Callable[[Sequence[str]], Awaitable[None]],
-        recording: Recording | None,
-    ) -> None:
+    nodes: Sequence[str]
+    rng: random.Random
+    clock_ns: Callable[[], int]
+    initialize: Callable[[Sequence[str]], Awaitable[None]]
+    observer: Observer
+
+    def __post_init__(self) -> None:
         self.counts: Counter[str] = Counter()
         self.down: set[str] = set()
-        self._nodes = nodes
-        self._rng = rng
-        self._clock_ns = clock_ns
-        self._initialize = initialize
-        self._recording = recording
-        self._outages_ns: dict[str, list[tuple[int, int]]] = {node: [] for node in nodes}
+        self._outages_ns: dict[str, list[tuple[int, int]]] = {node: [] for node in self.nodes}
         self._stopping = asyncio.Event()
 
     def was_out(self, node: str, begin_ns: int, end_ns: int) -> bool:
@@ -57,7 +54,7 @@ class Nemesis:
 
     async def _repeat(self, cluster: Cluster, faults: Sequence[str], interval_s: float) -> None:
         inject = {PARTITION: self._partitioned, KILL: self._killed, PAUSE: self._paused}
-        calm, duration = self._rng.uniform(0.25, 0.75), LONGEST
+        calm, duration = self.rng.uniform(0.25, 0.75), LONGEST
         for fault in itertools.cycle(faults):
             await self._wait(calm * interval_s)
             if self._stopping.is_set():
@@ -65,7 +62,7 @@ class Nemesis:
             self.counts[fault] += 1
             async with inject[fault](cluster):
                 await self._wait(duration * interval_s)
-            calm, duration = self._rng.uniform(0.5, LONGEST), self._rng.uniform(0.5, LONGEST)
+            calm, duration = self.rng.uniform(0.5, LONGEST), self.rng.uniform(0.5, LONGEST)
 
     async def _wait(self, seconds: float) -> None:
         with contextlib.suppress(TimeoutError):
@@ -75,9 +72,9 @@ class Nemesis:
 
     @contextlib.asynccontextmanager
     async def _partitioned(self, cluster: Cluster) -> AsyncIterator[None]:
-        cluster.network.partition(random_partition(self._nodes, self._rng))
+        cluster.network.partition(random_partition(self.nodes, self.rng))
         yield
-        cluster.network.partition([self._nodes])
+        cluster.network.partition([self.nodes])
 
     @contextlib.asynccontextmanager
     async def _killed(self, cluster: Cluster) -> AsyncIterator[None]:
@@ -87,8 +84,8 @@ class Nemesis:
         yield
         for node in victims:
             await cluster.start(node)
-            self._record("node.up", node)
-        await self._initialize(victims)
+            self.observer.node_changed("node.up", node)
+        await self.initialize(victims)
         self.down.difference_update(victims)
         self._end_outage(victims)
 
@@ -96,29 +93,25 @@ class Nemesis:
     async def _paused(self, cluster: Cluster) -> AsyncIterator[None]:
         victims = self._begin_outage("node.pause")
         for node in victims:
-            cluster.pause(node)
+            cluster.nodes[node].send_signal(signal.SIGSTOP)
         yield
         for node in victims:
-            cluster.resume(node)
-            self._record("node.recover", node)
+            cluster.nodes[node].send_signal(signal.SIGCONT)
+            self.observer.node_changed("node.recover", node)
         self._end_outage(victims)
 
     def _begin_outage(self, event_kind: str) -> list[str]:
         """Choose and return the nodes of an outage: a minority, or one node if there are fewer than three."""
-        victims = self._rng.sample(self._nodes, self._rng.randint(1, max(1, (len(self._nodes) - 1) // 2)))
+        victims = self.rng.sample(self.nodes, self.rng.randint(1, max(1, (len(self.nodes) - 1) // 2)))
         for node in victims:
-            self._outages_ns[node].append((self._clock_ns(), FOREVER_NS))
-            self._record(event_kind, node)
+            self._outages_ns[node].append((self.clock_ns(), FOREVER_NS))
+            self.observer.node_changed(event_kind, node)
         return victims
 
     def _end_outage(self, victims: Sequence[str]) -> None:
         for node in victims:
             since_ns, _ = self._outages_ns[node].pop()
-            self._outages_ns[node].append((since_ns, self._clock_ns()))
-
-    def _record(self, event_kind: str, node: str) -> None:
-        if self._recording is not None:
-            self._recording.node_changed(event_kind, node)
+            self._outages_ns[node].append((since_ns, self.clock_ns()))
 
 
 def random_partition(nodes: Sequence[str], rng: random.Random) -> list[list[str]]:

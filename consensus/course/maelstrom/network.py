@@ -7,7 +7,7 @@ import random
 from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, Final, Protocol
+from typing import Any, Final
 
 import msgspec
 
@@ -57,16 +57,18 @@ class Conditions(msgspec.Struct, frozen=True):
         return DELAYS[self.distribution](rng, mean_s)
 
 
-class Observer(Protocol):
+class Observer:
+    """Is told what happens to messages, links and nodes. This base class ignores it all."""
+
     def sent(self, message: Message, kind: str) -> None: ...
 
     def received(self, message: Message, kind: str) -> None: ...
 
     def lost(self, message: Message, kind: str, why: str) -> None: ...
 
-    def cut(self, source: str, target: str) -> None: ...
+    def link_changed(self, event_kind: str, source: str, target: str) -> None: ...
 
-    def healed(self, source: str, target: str) -> None: ...
+    def node_changed(self, event_kind: str, node: str) -> None: ...
 
 
 class Network:
@@ -80,7 +82,7 @@ class Network:
         nodes: Sequence[str],
         conditions: Conditions,
         rng: random.Random,
-        observer: Observer | None,
+        observer: Observer,
         on_message: OnMessage = lambda event, message: None,
     ) -> None:
         self.inter_node_message_count = self.server_message_count = 0
@@ -121,15 +123,9 @@ class Network:
             self._faults_by_sender[source].set_link(
                 self._node_indexes[target], LinkFault(cut=is_cut, loss=0 if is_cut else self._conditions.loss)
             )
-            was_cut = (source, target) in self._cut_links
-            if is_cut and not was_cut:
-                self._cut_links.add((source, target))
-                if self._observer is not None:
-                    self._observer.cut(source, target)
-            elif was_cut and not is_cut:
-                self._cut_links.remove((source, target))
-                if self._observer is not None:
-                    self._observer.healed(source, target)
+            if is_cut != ((source, target) in self._cut_links):
+                self._cut_links ^= {(source, target)}
+                self._observer.link_changed("link.cut" if is_cut else "link.heal", source, target)
 
     def send(self, message: Message) -> None:
         kind = str(msgspec.json.decode(message.body, type=Head).type)
@@ -150,13 +146,10 @@ class Network:
         if sender_faults is not None and target_index is not None and message.src != message.dest:
             self.inter_node_message_count += 1
             why_lost, _ = sender_faults.decide(target_index, len(message.body))
-        if self._observer is not None:
-            if why_lost:
-                self._observer.lost(message, kind, why_lost)
-            else:
-                self._observer.sent(message, kind)
         if why_lost:
+            self._observer.lost(message, kind, why_lost)
             return
+        self._observer.sent(message, kind)
         delay_s = 0.0 if involves_client else self._conditions.delay_s(self._rng)
         if not delay_s and not self._must_hold(message):
             self._deliver(message, kind)
@@ -193,12 +186,10 @@ class Network:
 
     def _deliver(self, message: Message, kind: str) -> None:
         if message.dest in self._down_nodes:
-            if self._observer is not None:
-                self._observer.lost(message, kind, "down")
+            self._observer.lost(message, kind, "down")
             return
         self._on_message("recv", message)
-        if self._observer is not None:
-            self._observer.received(message, kind)
+        self._observer.received(message, kind)
         self._receivers[message.dest](message)
 
 
@@ -208,15 +199,12 @@ type Neighbours = dict[str, list[str]]
 
 def _build_neighbours(nodes: Sequence[str], are_linked: Callable[[int, int], bool]) -> Neighbours:
     """Each node's neighbours, according to ``are_linked``, which takes two indexes, the lower one first."""
-    indexes = range(len(nodes))
-    return {
-        nodes[index]: [
-            nodes[other_index]
-            for other_index in indexes
-            if other_index != index and are_linked(*sorted((index, other_index)))
-        ]
-        for index in indexes
-    }
+    neighbours: Neighbours = {node: [] for node in nodes}
+    for low, high in itertools.combinations(range(len(nodes)), 2):
+        if are_linked(low, high):
+            neighbours[nodes[low]].append(nodes[high])
+            neighbours[nodes[high]].append(nodes[low])
+    return neighbours
 
 
 def grid(nodes: Sequence[str]) -> Neighbours:

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import msgspec
 
-from consensus.course.maelstrom.network import Message
+from consensus.course.maelstrom.network import Message, Observer
 from consensus.trace import blocks
 from consensus.trace import events as trace
 from consensus.wording import printable
@@ -26,7 +26,7 @@ KIND_MAX: Final = 40
 BODY_MAX: Final = 300
 
 
-class Recording:
+class Recording(Observer):
     def __init__(
         self, title: str, nodes: Sequence[str], others: Sequence[str], clock_ns: Callable[[], int]
     ) -> None:
@@ -82,11 +82,8 @@ class Recording:
     def lost(self, message: Message, kind: str, why: str) -> None:
         self._add_message("msg.drop", message, kind, why=why)
 
-    def cut(self, source: str, target: str) -> None:
-        self._add_event("link.cut", a=self._number_by_name[source], b=self._number_by_name[target])
-
-    def healed(self, source: str, target: str) -> None:
-        self._add_event("link.heal", a=self._number_by_name[source], b=self._number_by_name[target])
+    def link_changed(self, event_kind: str, source: str, target: str) -> None:
+        self._add_event(event_kind, a=self._number_by_name[source], b=self._number_by_name[target])
 
     def node_changed(self, event_kind: str, node: str) -> None:
         self._add_event(event_kind, n=self._number_by_name[node])

@@ -11,6 +11,7 @@ from typing import Any, Final
 import msgspec
 
 from consensus.course.judge.limits import limited
+from consensus.course.judge.program import cancel_and_wait
 from consensus.course.maelstrom.clients import Client, Load
 from consensus.course.maelstrom.cluster import Cluster, NodeError, OnLog, SlowNodeError, running_cluster
 from consensus.course.maelstrom.nemesis import KILL, PARTITION, PAUSE, Nemesis
@@ -20,6 +21,7 @@ from consensus.course.maelstrom.network import (
     Message,
     MessageError,
     Network,
+    Observer,
     OnMessage,
 )
 from consensus.course.maelstrom.operations import Body, Findings, quantiles_ms, quantiles_text
@@ -33,6 +35,7 @@ from consensus.course.maelstrom.workloads.registers import Registers
 from consensus.course.maelstrom.workloads.sets import Broadcast, GrowOnlySet
 from consensus.course.maelstrom.workloads.simple import Echo, UniqueIds
 from consensus.course.maelstrom.workloads.transactions import RegisterTransactions, Transactions
+from consensus.wording import counted
 
 WORKLOADS: Final[dict[str, type[Workload]]] = {
     "echo": Echo,
@@ -106,12 +109,13 @@ class Run:
         client_names = [f"c{index}" for index in range(plan.clients + 1)]  # c0 is the setup client
         self.recording: Recording | None = None
         if plan.recorded:
-            title = f"Maelstrom {plan.workload}, {plan.nodes} node{'s' if plan.nodes > 1 else ''}"
+            title = f"Maelstrom {plan.workload}, {counted(plan.nodes, 'node')}"
             self.recording = Recording(title, self.nodes, [*self.services, *client_names], self.clock_ns)
-        self.network = Network(self.nodes, plan.conditions, rng, self.recording, on_message)
+        observer = self.recording or Observer()
+        self.network = Network(self.nodes, plan.conditions, rng, observer, on_message)
         self.setup_client, *self.clients = (Client(name, self.network, self.remarks) for name in client_names)
         self.load = Load(workload, rng, self.clock_ns, self.remarks)
-        self.nemesis = Nemesis(self.nodes, rng, self.clock_ns, self._initialize, self.recording)
+        self.nemesis = Nemesis(self.nodes, rng, self.clock_ns, self._initialize, observer)
         self.lost_time = LostTime(self.clock_ns)
         self._load_period_ns = self._recovery_period_ns = (0, 0)
         self._final_findings = Findings()
@@ -134,7 +138,7 @@ class Run:
             await asyncio.gather(*tasks)
         finally:
             self.nemesis.stop()
-            await _cancel(*tasks)
+            await cancel_and_wait(*tasks)
         if self.workload.has_final_reads and self.load.turn_count:
             await self._read_finally()
 
@@ -271,13 +275,7 @@ async def run_plan(
                 await next(future for future in awaited if future.done())
             finally:
                 end_ns = run.clock_ns()
-                await _cancel(run_task, measure_task)
+                await cancel_and_wait(run_task, measure_task)
     except NodeError as error:
         failure = error
     return await asyncio.to_thread(run.judge, failure, end_ns), run.recording
-
-
-async def _cancel(*tasks: asyncio.Task[None]) -> None:
-    for task in tasks:
-        task.cancel()
-    await asyncio.gather(*tasks, return_exceptions=True)

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from consensus.course.maelstrom import network as network_module
-from consensus.course.maelstrom.network import Conditions, Message, MessageError, Network
+from consensus.course.maelstrom.network import Conditions, Message, MessageError, Network, Observer
 from tests.waiting import until
 
 NODES = ["n0", "n1", "n2"]
@@ -20,7 +20,7 @@ class Harness:
 
     def __init__(self, conditions: Conditions = Conditions(), *, are_nodes_initialized: bool = True) -> None:  # noqa: B008
         self.deliveries: list[tuple[str, str]] = []
-        self.network = Network(NODES, conditions, random.Random(1), None)
+        self.network = Network(NODES, conditions, random.Random(1), Observer())
         for name in (*NODES, "lin-kv", "c1"):
             self.network.join(name, self._record_delivery, is_client=name == "c1")
         for name in NODES if are_nodes_initialized else []:

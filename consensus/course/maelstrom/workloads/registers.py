@@ -118,11 +118,9 @@ def linearizable(operations: Sequence[Operation]) -> bool | None:
     # The state is the register's value, wrapped in a 1-tuple. This distinguishes a register that was never
     # written, `(None,)`, from the bare None with which `_apply` reports a contradiction.
     initial_state = (None,)
-    return order_exists(operations, _has_known_outcome, initial_state, _apply, _memoization_key, STATES_MAX)
-
-
-def _memoization_key(state: tuple[Any]) -> tuple[Any]:
-    return state
+    return order_exists(
+        operations, _has_known_outcome, initial_state, _apply, lambda state: state, STATES_MAX
+    )
 
 
 def _has_known_outcome(operation: Operation) -> bool:

@@ -40,12 +40,10 @@ class Transactions(Workload):
         return [self.write_action, *self._keys.write()]
 
     def answered(self, operation: Operation) -> None:
-        if _reply_matches_request(operation, self.read_type):
-            self._operations.append(operation)
-            return
-        message = f"{operation.node} returned a different transaction from the one it was sent"
-        self.findings.add("malformed_reply", message, operation)
-        operation.outcome = "info"  # Maelstrom's term for an unknown outcome
+        if not _reply_matches_request(operation, self.read_type):
+            message = f"{operation.node} returned a different transaction from the one it was sent"
+            self.findings.add("malformed_reply", message, operation)
+            operation.outcome = "info"  # Maelstrom's term for an unknown outcome
         self._operations.append(operation)
 
     def unanswered(self, operation: Operation) -> None:
