@@ -42,7 +42,7 @@ from consensus.scenarios.recording import BankRecording
 from consensus.scenarios.runner import RESULT_PREFIX, Done, Guide, NodesSnapshot, Report, WaitingStep, play
 from consensus.scenarios.scenario import read, scenarios
 from consensus.scenarios.steps import Scenario, ScenarioError, Step
-from consensus.scenarios.target_bank import private_target
+from consensus.scenarios.target_bank import TargetBank, private_target
 from consensus.supervisor.experiment_lock import claimed
 from consensus.supervisor.folder import DataFolder
 from consensus.supervisor.launcher import StartError
@@ -144,9 +144,13 @@ def _make_guide(options: dict[str, Any]) -> Guide | None:
 
 
 async def _run_locally(name: str, scenario: Scenario, options: dict[str, Any]) -> Report:
+    recording: BankRecording | None = None
+
     def on_done(finished_step: Done) -> None:
+        if recording:
+            recording.add_event("mark", n=0, text=f"{RESULT_PREFIX}{finished_step.told}")
         if options["progress"]:
-            to_stderr(json.dumps({"step": msgspec.to_builtins(finished_step)}))
+            _write_json_line(step=finished_step)
         elif not options["json"]:
             prefix = " " if finished_step.ok else "!"
             to_stderr(f"{prefix} {finished_step.caption}\n    {finished_step.told}")
@@ -154,64 +158,59 @@ async def _run_locally(name: str, scenario: Scenario, options: dict[str, Any]) -
                 to_stderr(f"    {finished_step.why}")
 
     def on_begin(step: Step, at_us: int) -> None:
+        if recording:
+            recording.add_event("mark", n=0, text=step.caption)
         if options["progress"]:
-            to_stderr(json.dumps({"begins": step.caption, "at_us": at_us}))
+            _write_json_line(begins=step.caption, at_us=at_us)
 
     def on_progress(text: str) -> None:
         if options["progress"]:
-            to_stderr(json.dumps({"doing": text}))
+            _write_json_line(doing=text)
 
     def on_prepare(text: str) -> None:
         if options["progress"]:
-            to_stderr(json.dumps({"prepares": text}))
+            _write_json_line(prepares=text)
         elif not options["json"]:
             to_stderr(text)
 
     guide = _make_guide(options)
-    if options["bank"]:
-        topology, secret = running_bank(options["bank"])
-        misfit_reason = misfit(scenario, topology)
-        if misfit_reason:
-            raise UsageError(f"--bank: {misfit_reason}")
-        _announce_reset(options)
-        folder = DataFolder(options["bank"])
-        lock_info = {"what": "scenario", "title": f"The scenario {name} (process {os.getpid()})"}
-        try:
-            async with (
-                claimed(folder.path, lock_info, to_stderr),
-                site_target(folder, topology, secret, scenario.title) as live_target,
-            ):
-                on_prepare(
-                    f"The bank is reset to {scenario.balance} on each account. This takes some seconds."
+    target: TargetBank
+    async with contextlib.AsyncExitStack() as stack:
+        if options["bank"]:
+            target = await stack.enter_async_context(_reset_live_bank(name, scenario, options, on_prepare))
+        else:
+            topology = topology_of(CLUSTERS, NODES_PER_CLUSTER, scenario.accounts, scenario.balance)
+            on_prepare(f"A bank of {CLUSTERS * NODES_PER_CLUSTER} processes starts. This takes some seconds.")
+            bank = await stack.enter_async_context(private_bank(topology, on_prepare))
+            target = await stack.enter_async_context(private_target(bank))
+            if options["trace"]:
+                recording = BankRecording(
+                    bank.topology, bank.secret, Path(options["trace"]), f"scenario-{name}"
                 )
-                await live_target.begin()
-                return await play(
-                    name, scenario, live_target, on_done, on_begin, options["pause"], guide, on_progress
-                )
-        except BackendError as error:
-            raise StartError(f"the site: {error}") from error
-    topology = topology_of(CLUSTERS, NODES_PER_CLUSTER, scenario.accounts, scenario.balance)
-    on_prepare(f"A bank of {CLUSTERS * NODES_PER_CLUSTER} processes starts. This takes some seconds.")
-    async with (
-        private_bank(topology, on_prepare) as bank,
-        private_target(bank) as target,
-    ):
-        if not options["trace"]:
-            return await play(name, scenario, target, on_done, on_begin, options["pause"], guide, on_progress)
-        path = Path(options["trace"])
-        async with BankRecording(bank.topology, bank.secret, path, f"scenario-{name}") as recording:
+                await stack.enter_async_context(recording)
+        return await play(name, scenario, target, on_done, on_begin, options["pause"], guide, on_progress)
 
-            def record_begin(step: Step, at_us: int) -> None:
-                recording.add_event("mark", n=0, text=step.caption)
-                on_begin(step, at_us)
 
-            def record_done(finished_step: Done) -> None:
-                recording.add_event("mark", n=0, text=f"{RESULT_PREFIX}{finished_step.told}")
-                on_done(finished_step)
-
-            return await play(
-                name, scenario, target, record_done, record_begin, options["pause"], guide, on_progress
-            )
+@asynccontextmanager
+async def _reset_live_bank(
+    name: str, scenario: Scenario, options: dict[str, Any], on_prepare: Callable[[str], None]
+) -> AsyncIterator[SiteTarget]:
+    topology, secret = running_bank(options["bank"])
+    if misfit_reason := misfit(scenario, topology):
+        raise UsageError(f"--bank: {misfit_reason}")
+    _announce_reset(options)
+    folder = DataFolder(options["bank"])
+    lock_info = {"what": "scenario", "title": f"The scenario {name} (process {os.getpid()})"}
+    try:
+        async with (
+            claimed(folder.path, lock_info, to_stderr),
+            site_target(folder, topology, secret, scenario.title) as target,
+        ):
+            on_prepare(f"The bank is reset to {scenario.balance} on each account. This takes some seconds.")
+            await target.begin()
+            yield target
+    except BackendError as error:
+        raise StartError(f"the site: {error}") from error
 
 
 def _announce_reset(options: dict[str, Any]) -> None:

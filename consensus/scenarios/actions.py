@@ -254,14 +254,14 @@ class Actions:
         """Wait until every node of the account's initial cluster holds the expected balance."""
         home = self._bank.topology.initial_owner(args.account)
         assert home is not None
-        members = home.members
-        await until(lambda: self._all_hold_balance(members, args))
-        return f"{node_names(members)} each hold {args.balance} for account {args.account}"
 
-    async def _all_hold_balance(self, members: tuple[NodeId, ...], args: steps.Read) -> bool:
-        replies = await self._admin.ask(members, "accounts", ids=[args.account])
-        balances = [reply["accounts"][0][1] for reply in replies.values() if reply["accounts"]]
-        return balances == [args.balance] * len(members)
+        async def all_hold_balance() -> bool:
+            replies = await self._admin.ask(home.members, "accounts", ids=[args.account])
+            balances = [reply["accounts"][0][1] for reply in replies.values() if reply["accounts"]]
+            return balances == [args.balance] * len(home.members)
+
+        await until(all_hold_balance)
+        return f"{node_names(home.members)} each hold {args.balance} for account {args.account}"
 
     async def balances_by_node(self, accounts: Sequence[AccountId]) -> dict[AccountId, dict[NodeId, int]]:
         """Each account's balance on each node.
@@ -292,19 +292,17 @@ class Actions:
         return f"n{node} holds {args.balance} for account {args.account}; it has applied slot {applied_slot}"
 
     async def _locked(self, args: steps.AccountArgument) -> str:
-        await until(lambda: self._is_locked(args.account))
+        await until(lambda: self._has_lock_state(args.account, is_locked=True))
         return f"account {args.account} is locked"
 
     async def _unlocked(self, args: steps.AccountArgument) -> str:
-        async def is_unlocked() -> bool:
-            return not await self._is_locked(args.account)
-
-        await until(is_unlocked)
+        await until(lambda: self._has_lock_state(args.account, is_locked=False))
         return f"account {args.account} is free"
 
-    async def _is_locked(self, account: AccountId) -> bool:
+    async def _has_lock_state(self, account: AccountId, *, is_locked: bool) -> bool:
         replies = await self._admin.ask(self.living, "locks")
-        return any(lock["account"] == account for reply in replies.values() for lock in reply["locks"])
+        locked_accounts = {lock["account"] for reply in replies.values() for lock in reply["locks"]}
+        return (account in locked_accounts) == is_locked
 
     async def _new_leader(self, args: steps.NewLeader) -> str:
         members = self.members(args.cluster)

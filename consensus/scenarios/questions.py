@@ -252,13 +252,10 @@ class Questions:
             balance_by_node, self._topology.initial_balance, self._actions.changes[account], absences
         )
         # Do not say "all nodes" unless exactly the nodes of the account's initial cluster have replied.
-        if set(balance_by_node) != set(self._initial_members_of(account)):
+        home = self._topology.initial_owner(account)
+        if home is None or set(balance_by_node) != set(home.members):
             reason = reason.replace("all nodes have", f"{node_names(sorted(balance_by_node))} have")
         return str(balance_by_node[node]), _as_sentence(reason)
-
-    def _initial_members_of(self, account: AccountId) -> tuple[NodeId, ...]:
-        home = self._topology.initial_owner(account)
-        return () if home is None else home.members
 
     async def _together(self, args: AccountArgument, since_us: int) -> tuple[str, str]:
         account = args.account

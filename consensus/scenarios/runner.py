@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
 from typing import Any, Final, Protocol
 
 import msgspec
@@ -12,12 +13,7 @@ from consensus.client.admin_client import AdminClient, leaders_in
 from consensus.client.bank import BankClient
 from consensus.client.errors import OperatorError
 from consensus.protocol.types import NodeId
-from consensus.scenarios.actions import (
-    WAIT_S,
-    Actions,
-    UnexpectedError,
-    until,
-)
+from consensus.scenarios.actions import WAIT_S, Actions, UnexpectedError, until
 from consensus.scenarios.checking import accounts_of
 from consensus.scenarios.observer import ScenarioObserver
 from consensus.scenarios.questions import Answer, PreparedQuestion, Questions
@@ -177,30 +173,28 @@ async def play(
         return Report(name, scenario.title, ok, run.finished_steps, final_checks, scenario.next, run.answers)
 
 
+@dataclass
 class _Run:
-    def __init__(
-        self, scenario: Scenario, actions: Actions, questions: Questions, on_done: OnDone, on_begin: OnBegin
-    ) -> None:
-        self.finished_steps: list[Done] = []
-        self.answers: list[Answer] = []
-        self._scenario = scenario
-        self._actions = actions
-        self._questions = questions
-        self._on_done = on_done
-        self._on_begin = on_begin
-        self._run_started_s = time.monotonic()
+    scenario: Scenario
+    actions: Actions
+    questions: Questions
+    on_done: OnDone
+    on_begin: OnBegin
+    finished_steps: list[Done] = field(default_factory=list)
+    answers: list[Answer] = field(default_factory=list)
+    run_started_s: float = field(default_factory=time.monotonic)
 
     async def run_round(self, step_indexes: list[int], guide: Guide | None) -> bool:
         """Run a step and the ``at_once`` steps after it. Returns whether all had the expected result."""
-        first_step = self._scenario.steps[step_indexes[0]]
+        first_step = self.scenario.steps[step_indexes[0]]
         try:
-            shown_question = None if first_step.ask is None else await self._questions.ask(first_step.ask)
-            caption = await self._actions.fill_placeholders(first_step.caption)
+            shown_question = None if first_step.ask is None else await self.questions.ask(first_step.ask)
+            caption = await self.actions.fill_placeholders(first_step.caption)
         except UnexpectedError as error:  # a description such as "leader of 1" matches no node
             self._finish_step(first_step, time.monotonic(), str(error), ok=False)
             return False
         if guide is not None:
-            steps = self._scenario.steps
+            steps = self.scenario.steps
             later = (
                 without_placeholders(step.caption)
                 for step in steps[step_indexes[-1] + 1 :]
@@ -209,10 +203,10 @@ class _Run:
             await guide.wait(WaitingStep(step_indexes[0], len(steps), caption, shown_question, tuple(later)))
         since_us = SYSTEM.wall_us()
         for index in step_indexes:
-            if not await self._run_step(self._scenario.steps[index]):
+            if not await self._run_step(self.scenario.steps[index]):
                 return False
         if shown_question is not None:
-            answer = await self._questions.answer(step_indexes, first_step, shown_question, since_us)
+            answer = await self.questions.answer(step_indexes, first_step, shown_question, since_us)
             self.answers.append(answer)
             if guide is not None:
                 guide.show_answer(answer)
@@ -221,10 +215,10 @@ class _Run:
     async def _run_step(self, step: Step) -> bool:
         step_started_s = time.monotonic()
         try:
-            step = msgspec.structs.replace(step, caption=await self._actions.fill_placeholders(step.caption))
+            step = msgspec.structs.replace(step, caption=await self.actions.fill_placeholders(step.caption))
             step_started_s = time.monotonic()  # filling in the caption is not part of the step's duration
-            self._on_begin(step, SYSTEM.wall_us())
-            result, ok = await self._actions.do(step), True
+            self.on_begin(step, SYSTEM.wall_us())
+            result, ok = await self.actions.do(step), True
         except (UnexpectedError, TimeoutError, ConnectionError, OperatorError) as error:
             result, ok = str(error) or "there was no result in time", False
         self._finish_step(step, step_started_s, result, ok=ok)
@@ -232,7 +226,7 @@ class _Run:
 
     def _finish_step(self, step: Step, step_started_s: float, result: str, *, ok: bool) -> None:
         took_ms = round(1e3 * (time.monotonic() - step_started_s), 1)
-        at_s = round(step_started_s - self._run_started_s, 3)
+        at_s = round(step_started_s - self.run_started_s, 3)
         action_name, _args = step.action
         accounts = tuple(accounts_of(step))
         finished_step = Done(
@@ -249,7 +243,7 @@ class _Run:
             step.trade,
         )
         self.finished_steps.append(finished_step)
-        self._on_done(finished_step)
+        self.on_done(finished_step)
 
 
 async def _take_snapshot(
@@ -261,25 +255,20 @@ async def _take_snapshot(
     """
     statuses = await admin.statuses(actions.living)
     leaders = set(leaders_in(statuses).values())
-    state_by_node: dict[int, str] = {}
-    for node in admin.topology.nodes:
-        status = statuses.get(node)
-        if status is None:
-            state_by_node[node] = "killed"
-        elif node in actions.cut_off:
-            state_by_node[node] = "cut off"
-        elif status["state"] != "up":
-            state_by_node[node] = status["state"]
-        else:
-            state_by_node[node] = "leader" if node in leaders else "follower"
+
+    def state_of(node: NodeId) -> str:
+        if node not in statuses:
+            return "killed"
+        if node in actions.cut_off:
+            return "cut off"
+        role = "leader" if node in leaders else "follower"
+        return role if statuses[node]["state"] == "up" else str(statuses[node]["state"])
+
     adjacent_steps = scenario.steps[max(0, next_step - 1) : next_step + 1]
     distinct_accounts = dict.fromkeys(account for step in adjacent_steps for account in accounts_of(step))
     accounts = list(distinct_accounts)[:SNAPSHOT_ACCOUNTS_MAX]
     balances = await actions.balances_by_node(accounts) if accounts else {}
-    nodes = {
-        cluster.id: {node: state_by_node[node] for node in cluster.members}
-        for cluster in admin.topology.clusters
-    }
+    nodes = {each.id: {node: state_of(node) for node in each.members} for each in admin.topology.clusters}
     return NodesSnapshot(nodes, balances)
 
 
@@ -306,19 +295,13 @@ async def check_bank(bank: TargetBank, admin: AdminClient, killed: Iterable[Node
     if not found["clusters"]:
         raise TimeoutError
     differing = ", ".join(str(state["cluster"]) for state in found["clusters"] if not state["agree"])
+    agreement = "all nodes of a cluster hold the same balances"
+    if differing:
+        agreement = f"replicas differ in cluster {differing}"
+    money = f"{found['total']:,} of {found['expected_total']:,}"
     return [
-        {
-            "name": "money",
-            "ok": result["conserved"],
-            "found": f"{found['total']:,} of {found['expected_total']:,}",
-        },
-        {
-            "name": "replicas agree",
-            "ok": result["replicas_agree"],
-            "found": f"replicas differ in cluster {differing}"
-            if differing
-            else "all nodes of a cluster hold the same balances",
-        },
+        {"name": "money", "ok": result["conserved"], "found": money},
+        {"name": "replicas agree", "ok": result["replicas_agree"], "found": agreement},
         # If a lock had remained, the wait for _is_idle above would have timed out.
         {"name": "locks drained", "ok": True, "found": "no account is locked any more"},
     ]

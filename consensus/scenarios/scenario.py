@@ -1,4 +1,4 @@
-"""Loads the built-in scenarios from ``files/``, and re-exports the structs that describe a scenario."""
+"""Loads the built-in scenarios from ``files/``."""
 
 from functools import cache
 from pathlib import Path
@@ -6,10 +6,7 @@ from typing import Final
 
 from consensus.files import read_start
 from consensus.scenarios.parser import BYTES_MAX, parse
-from consensus.scenarios.steps import (
-    FIRST_SCENARIO,
-    Scenario,
-)
+from consensus.scenarios.steps import FIRST_SCENARIO, Scenario
 
 FOLDER: Final = Path(__file__).parent / "files"
 LESSON: Final = Path(__file__).parent / "lesson.yaml"

@@ -14,11 +14,8 @@ from consensus.supervisor.launcher import LocalBank
 class TargetBank(Protocol):
     """A running bank whose nodes, and the network links between them, can be made faulty."""
 
-    @property
-    def topology(self) -> Topology: ...
-
-    @property
-    def secret(self) -> str: ...
+    topology: Topology
+    secret: str
 
     async def act(self, node: NodeId, what: str) -> None:
         """Apply an action to the node. ``what`` is ``kill``, ``restart``, ``fail`` or ``recover``."""
@@ -44,17 +41,10 @@ class TargetBank(Protocol):
 
 class PrivateTarget:
     def __init__(self, bank: LocalBank, fleet: AdminClient) -> None:
+        self.topology, self.secret = bank.topology, bank.secret
         self._bank = bank
         self._admin = fleet
         self._killed_nodes: set[NodeId] = set()
-
-    @property
-    def topology(self) -> Topology:
-        return self._bank.topology
-
-    @property
-    def secret(self) -> str:
-        return self._bank.secret
 
     async def act(self, node: NodeId, what: str) -> None:
         if what == "kill":
