@@ -11,6 +11,7 @@ import math
 import os
 import threading
 from collections.abc import AsyncIterator, Callable
+from concurrent.futures import Future
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any, Final
@@ -53,7 +54,6 @@ SUFFIXES: Final = (".yaml", ".yml")
 POLL_S = 0.2
 READY_TIMEOUT_S = 30.0
 
-CHUNK_BYTES: Final = 4_096
 LINE_BYTES_MAX: Final = 1 << 16
 
 
@@ -117,7 +117,7 @@ async def _main(options: dict[str, Any]) -> int:
         scenario = _read_scenario_file(path, list(builtin_scenarios))
         report = await _run_locally(path.stem, scenario, options)
     if options["json"]:
-        print_json(report.to_json())
+        print_json(msgspec.to_builtins(report))
     else:
         _print_report(report)
     return 0 if report.ok else EXIT_FAILED
@@ -304,12 +304,10 @@ class SiteTarget:
     async def wait_ready(self, timeout_s: float) -> None:
         async with asyncio.timeout(timeout_s):
             while True:
-                try:
+                with contextlib.suppress(BackendError):  # 503: a cluster has no leader yet
                     await self._site.get_json("health/ready/")
-                except BackendError:  # 503: a cluster has no leader yet
-                    await asyncio.sleep(POLL_S)
-                else:
                     return
+                await asyncio.sleep(POLL_S)
 
     async def reshard(self, on_progress: Callable[[str], None] = lambda text: None) -> Reshard:
         return await reshard(self._admin, on_progress=on_progress)
@@ -335,41 +333,27 @@ class LineReader:
         self._timeout_s = patience_s
         self._pause_s = pause_s
         self._source = source
-        self._buffer = b""
         self._input_ended = False
 
     async def next(self) -> str:
         if self._input_ended:
             await asyncio.sleep(self._pause_s)
             return ""
-        loop = asyncio.get_running_loop()
-        line_future: asyncio.Future[bytes | None] = loop.create_future()
+        reading: Future[bytes] = Future()
+        reading.set_running_or_notify_cancel()  # so that a timeout cannot cancel it under the thread
         # A daemon thread, so that a blocked read does not keep the process from exiting.
-        threading.Thread(target=self._read, args=(loop, line_future), daemon=True).start()
+        threading.Thread(target=lambda: reading.set_result(self._read_line()), daemon=True).start()
         try:
-            line = await asyncio.wait_for(line_future, self._timeout_s)
+            line = await asyncio.wait_for(asyncio.wrap_future(reading), self._timeout_s)
         except TimeoutError:
-            line = None
-        self._input_ended = line is None
-        return (line or b"").decode("utf-8", "replace").strip()
+            line = b""
+        self._input_ended = not line
+        return line.decode("utf-8", "replace").strip()
 
-    def _read(self, loop: asyncio.AbstractEventLoop, line_future: asyncio.Future[bytes | None]) -> None:
-        chunk = b"-"  # any non-empty value; an empty chunk means end of input
-        while chunk and b"\n" not in self._buffer and len(self._buffer) < LINE_BYTES_MAX:
-            try:
-                chunk = os.read(self._source, CHUNK_BYTES)
-            except OSError:
-                chunk = b""
-            self._buffer += chunk
-        line, newline, self._buffer = self._buffer.partition(b"\n")
-        is_end_of_input = not line and not newline
-        with contextlib.suppress(RuntimeError):  # raised if the event loop has already been closed
-            loop.call_soon_threadsafe(_resolve, line_future, None if is_end_of_input else line)
-
-
-def _resolve(line_future: asyncio.Future[bytes | None], line: bytes | None) -> None:
-    if not line_future.done():
-        line_future.set_result(line)
+    def _read_line(self) -> bytes:
+        with contextlib.suppress(OSError), open(self._source, "rb", buffering=0, closefd=False) as file:
+            return file.readline(LINE_BYTES_MAX)
+        return b""
 
 
 class ProgressGuide:

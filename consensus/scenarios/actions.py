@@ -28,8 +28,6 @@ WAIT_S: Final = 15.0
 """How long a step waits for something to happen, such as the election of a new leader."""
 POLL_S: Final = 0.02
 IN_FLIGHT: Final = 64
-TRADE_GROUP_SIZE: Final = 6
-"""Size of a group of accounts. In a ``trade`` step, accounts pay only accounts of the same group."""
 SYNC_TIMEOUT_S: Final = 2.0
 """Longest wait until the healthy nodes of a cluster have applied the same slots."""
 PROGRESS_INTERVAL_S: Final = 0.5
@@ -428,10 +426,10 @@ def trade_pairs(args: steps.Trade, accounts: int) -> list[tuple[AccountId, Accou
     They depend only on the arguments, so the map on the Shards page can compute the same pairs.
     """
     rng = Random(args.seed)
-    stride = accounts // TRADE_GROUP_SIZE  # spreads each group over the clusters
+    stride = accounts // steps.TRADE_GROUP_SIZE  # spreads each group over the clusters
     pairs = []
     for _ in range(args.transfers):
-        payer, payee = rng.sample(range(TRADE_GROUP_SIZE), 2)
+        payer, payee = rng.sample(range(steps.TRADE_GROUP_SIZE), 2)
         first = rng.randrange(args.groups)
         pairs.append(((first + payer * stride) % accounts + 1, (first + payee * stride) % accounts + 1))
     return pairs

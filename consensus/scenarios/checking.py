@@ -12,7 +12,15 @@ from consensus.protocol import topology_file
 from consensus.protocol.faults import SPAN_MS_MAX
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId
-from consensus.scenarios.steps import FAULTS, NODE_PLACEHOLDER, Question, Scenario, ScenarioError, Step
+from consensus.scenarios.steps import (
+    FAULTS,
+    NODE_PLACEHOLDER,
+    TRADE_GROUP_SIZE,
+    Question,
+    Scenario,
+    ScenarioError,
+    Step,
+)
 
 CLUSTERS = NODES_PER_CLUSTER = 3
 """The number of clusters, and of nodes in each, in the private bank that scenarios are written for."""
@@ -138,8 +146,9 @@ class StepChecker:
 
     def _trade(self, args: Any) -> Iterator[Mistake]:
         yield from _check_range(("transfers",), args.transfers, 1, TRADE_MAX)
-        group_size = 6  # accounts; the same as ``actions.TRADE_GROUP_SIZE``
-        yield from _check_range(("groups",), args.groups, 1, max(1, self._topology.accounts // group_size))
+        yield from _check_range(
+            ("groups",), args.groups, 1, max(1, self._topology.accounts // TRADE_GROUP_SIZE)
+        )
 
     def _fault(self, args: Any) -> Iterator[Mistake]:
         if args.kind not in FAULTS:
@@ -197,15 +206,10 @@ class StepChecker:
         if kind == "leader":
             yield from self._check_cluster(("leader", "cluster"), args.cluster)
         elif kind == "outcome":
-            step_transaction = step.transfer or step.legs or step.resolve
-            transfer_name = args
-            if transfer_name == THIS_TRANSFER:
-                transfer_exists = step_transaction is not None
-            else:
-                transfer_exists = transfer_name in self._transfer_names
-            if not transfer_exists:
+            has_own = any((step.transfer, step.legs, step.resolve))
+            if not (has_own if args == THIS_TRANSFER else args in self._transfer_names):
                 hint = f"write '{THIS_TRANSFER}' for the one of this step"
-                yield ("outcome",), f"{transfer_name!r:.40} is not a transfer: {hint}"
+                yield ("outcome",), f"{args!r:.40} is not a transfer: {hint}"
         elif not 1 <= args.account <= self._topology.accounts:  # all other kinds ask about an account
             yield (kind, "account"), f"there is no account {args.account}"
         if kind == "balance" and args.node:

@@ -33,18 +33,13 @@ class ScenarioObserver(Watcher):
     def add_report(self, node: NodeId, status: dict[str, Any], events: list[Event]) -> None:
         self._events.extend(events)
 
-    def since(self, since_us: int) -> list[Event]:
-        return sorted(
-            (event for event in self._events if event["ts"] >= since_us), key=lambda event: event["ts"]
-        )
-
     async def until(self, since_us: int, predicate: Callable[[Event], bool], timeout_s: float) -> list[Event]:
         """Wait until an event satisfies ``predicate``, or time out. Returns all events since ``since_us``."""
         deadline = asyncio.get_running_loop().time() + timeout_s
         while True:
-            events = self.since(since_us)
+            events = [event for event in self._events if event["ts"] >= since_us]
             if any(map(predicate, events)) or asyncio.get_running_loop().time() > deadline:
-                return events
+                return sorted(events, key=lambda event: event["ts"])
             await asyncio.sleep(POLL_S)
 
 

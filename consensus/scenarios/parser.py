@@ -3,16 +3,16 @@
 import difflib
 import re
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Any, Final, get_args
 
 import msgspec
 import yaml
+from msgspec.inspect import is_struct_type
 
 from consensus.files import NoTextError, strict_yaml
 from consensus.files.text import decode_file
-from consensus.protocol.faults import LinkFault
-from consensus.scenarios import checking, steps
-from consensus.scenarios.steps import FIRST_SCENARIO, Question, Scenario, ScenarioError, Step
+from consensus.scenarios import checking
+from consensus.scenarios.steps import FIRST_SCENARIO, Scenario, ScenarioError, Step
 
 BYTES_MAX: Final = 64 << 10
 MISTAKES_LISTED_MAX: Final = 10
@@ -23,15 +23,6 @@ _UNKNOWN_FIELD: Final = re.compile(r"Object contains unknown field `(.*)`")
 # Plain words that replace the type names in those messages.
 _PLAIN_TYPE_NAMES: Final = {"str": "text", "int": "a whole number", "float": "a number", "array": "a list",
                             "object": "keys with values", "bool": "true or false"}  # fmt: skip
-_STRUCT_BY_KEY: Final[dict[str, type[msgspec.Struct]]] = {
-    "transfer": steps.Transfer, "legs": steps.Legs, "burst": steps.Burst, "read": steps.Read,
-    "replicas": steps.Read, "node_state": steps.NodeState,
-    "locked": steps.AccountArgument, "unlocked": steps.AccountArgument,
-    "fault": steps.FaultAction, "new_leader": steps.NewLeader, "resolve": steps.Resolve, "trade": steps.Trade,
-    "reshard": steps.Reshard, "ask": Question, "leader": steps.NewLeader, "balance": steps.BalanceArgument,
-    "home": steps.AccountArgument, "together": steps.AccountArgument, "link": LinkFault,
-    "move": steps.Move, "owner": steps.AccountArgument,
-}  # fmt: skip
 
 type KeyPath = tuple[str | int, ...]
 
@@ -127,9 +118,10 @@ def _error_path(text: str) -> Iterator[str | int]:
 
 
 def _allowed_keys(struct: type[Any], path: KeyPath) -> list[str]:
-    structs_innermost_first = (_STRUCT_BY_KEY[key] for key in reversed(path) if key in _STRUCT_BY_KEY)
-    innermost_struct = next(structs_innermost_first, struct)
-    return list(innermost_struct.__struct_encode_fields__)
+    for key in path:
+        types = {field.encode_name: field.type for field in msgspec.structs.fields(struct)}
+        struct = next((each for each in get_args(types.get(str(key))) if is_struct_type(each)), struct)
+    return list(struct.__struct_encode_fields__)
 
 
 def _line_number(root: yaml.Node, path: KeyPath) -> int:

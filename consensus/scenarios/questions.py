@@ -141,12 +141,10 @@ class Questions:
         kind, args = question.kind_and_value
         values = [str(choice) for choice in question.choices]
         labels = dict(LABELS)
-        if not values and kind == "leader" and self._leader_when_asked is not None:
+        if not values and kind == "leader" and (leader := self._leader_when_asked) is not None:
             members = self._actions.members(args.cluster)
-            labels[SAME_LEADER] = f"n{self._leader_when_asked}, as now"
-            labels[OTHER_LEADER] = " or ".join(
-                f"n{node}" for node in members if node != self._leader_when_asked
-            )
+            labels[SAME_LEADER] = f"n{leader}, as now"
+            labels[OTHER_LEADER] = " or ".join(f"n{node}" for node in members if node != leader)
             values = [SAME_LEADER, OTHER_LEADER, NO_LEADER]
         elif not values and kind == "leader":
             values = [*(f"n{node}" for node in self._actions.members(args.cluster)), NO_LEADER]

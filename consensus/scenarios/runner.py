@@ -73,10 +73,6 @@ class Report(msgspec.Struct, frozen=True):
     next: str
     answers: list[Answer] = []
 
-    def to_json(self) -> dict[str, Any]:
-        fields: dict[str, Any] = msgspec.to_builtins(self)
-        return fields
-
 
 class NodesSnapshot(msgspec.Struct, frozen=True):
     """A snapshot of the nodes between two steps.

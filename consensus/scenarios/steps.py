@@ -13,8 +13,8 @@ FAULTS: Final = tuple(
 )
 """The allowed values of a fault's ``kind``: the supported faults, and the actions that clear them."""
 FIRST_SCENARIO: Final = "first-transfer"
-
-
+TRADE_GROUP_SIZE: Final = 6
+"""Size of a group of accounts. In a ``trade`` step, accounts pay only accounts of the same group."""
 NODE_PLACEHOLDER: Final = re.compile(r"\{([^{}]*)\}")
 """Matches a node placeholder such as ``{victim}`` in a caption or question; the run fills in the name."""
 _PLACEHOLDER_WITH_COMMAS: Final = re.compile(r",? \{[^{}]*\}(,(?= ))?")

@@ -19,8 +19,8 @@ from bankweb.redistribution.map import pictures
 from bankweb.redistribution.models import Redistribution
 from bankweb.rest.views import answer
 from consensus.scenarios import checking
-from consensus.scenarios.actions import TRADE_GROUP_SIZE, trade_pairs
-from consensus.scenarios.steps import Trade
+from consensus.scenarios.actions import trade_pairs
+from consensus.scenarios.steps import TRADE_GROUP_SIZE, Trade
 from consensus.trace.events import TraceError
 from consensus.trace.reader import Recording
 
