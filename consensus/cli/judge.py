@@ -6,6 +6,7 @@ import os
 import shlex
 import sys
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -33,7 +34,7 @@ from consensus.cli.common.judged_program import (
     own_files,
     resolve_command,
 )
-from consensus.cli.testset import DEFAULT_TEST_SETS_PATH, read_sets, require_sets, select_sets
+from consensus.cli.testset import DEFAULT_TEST_SETS_PATH, print_remarks, read_sets, require_sets, select_sets
 from consensus.course import judge as judge_package
 from consensus.course.judge.gradescope import write_results
 from consensus.course.judge.hidden import FIRST_NUMBER, hidden_sets
@@ -44,7 +45,7 @@ from consensus.course.judge.protocol import nodes_text
 from consensus.course.judge.recording import SetRecording
 from consensus.course.judge.set_run import Rules
 from consensus.course.judge.submissions import Submission, submissions
-from consensus.course.testset.banks import BankSize, remarks_on
+from consensus.course.testset.banks import BankSize
 from consensus.course.testset.errors import FaultError
 from consensus.course.testset.parser import TestSet
 from consensus.protocol.topology_keys import TopologyError
@@ -121,11 +122,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def wrappers() -> dict[str, Path]:
-    return {
-        LANGUAGE_BY_SUFFIX[path.suffix]: path
-        for path in WRAPPERS_FOLDER.iterdir()
-        if path.suffix in LANGUAGE_BY_SUFFIX
-    }
+    paths = WRAPPERS_FOLDER.iterdir()
+    return {LANGUAGE_BY_SUFFIX[path.suffix]: path for path in paths if path.suffix in LANGUAGE_BY_SUFFIX}
 
 
 class PrintWrapper(argparse.Action):
@@ -134,14 +132,8 @@ class PrintWrapper(argparse.Action):
     Like ``--help``, it acts during parsing, so the user can omit the required argument ``program``.
     """
 
-    def __call__(
-        self,
-        parser: argparse.ArgumentParser,
-        namespace: argparse.Namespace,
-        values: str | Sequence[Any] | None,
-        option_string: str | None = None,
-    ) -> None:
-        language = str(values)
+    def __call__(self, parser: argparse.ArgumentParser, *args: Any, **_: Any) -> None:
+        _namespace, language, _flag = args
         sys.stdout.write(wrappers()[language].read_text(encoding="utf-8"))
         parser.exit()
 
@@ -318,11 +310,7 @@ def _make_plan(options: dict[str, Any], is_class: bool, write_page: WritePage | 
     save = None
     if options.get("save") is not None:
         save = Saver(options["save"], Path(options["program"]) if is_class else None, write_page).save
-
-    def rerun_hint(program: str, test_set: TestSet) -> str:
-        return _rerun_command(options, program, test_set.number)
-
-    return Plan(sets, bank, rerun_hint, memory_gb, minutes, save, rules, time_factor)
+    return Plan(sets, bank, partial(_rerun_command, options), memory_gb, minutes, save, rules, time_factor)
 
 
 def _requirements(options: dict[str, Any]) -> list[str]:
@@ -354,22 +342,16 @@ def _load_sets(options: dict[str, Any], bank: Bank) -> list[TestSet]:
     if options["seed"] is not None:
         sets += hidden_sets(options["seed"], topology)
     chosen_sets = require_sets(select_sets(sets, options["sets"]), options["file"])
-    remarks = (
-        remark
-        for test_set in chosen_sets
-        if test_set.line  # a generated set has none, and fits its bank
-        for remark in remarks_on(test_set, bank.size_for(test_set), bank.accounts)
-    )
-    for remark in dict.fromkeys(remarks):
-        to_stderr(f"{options['file'].name}: {remark}")
+    from_file = [test_set for test_set in chosen_sets if test_set.line]  # a generated set fits its bank
+    print_remarks(options["file"], from_file, bank.size, bank.accounts)
     return chosen_sets
 
 
-def _rerun_command(options: dict[str, Any], program: str, set_number: int) -> str:
+def _rerun_command(options: dict[str, Any], program: str, test_set: TestSet) -> str:
     script = Path(sys.argv[0]).name
     arguments = ["python", script] if script.endswith(".py") else [script]
-    arguments += ["judge", program, "--sets", str(set_number), "--lines"]
-    is_generated_set = set_number >= FIRST_NUMBER
+    arguments += ["judge", program, "--sets", str(test_set.number), "--lines"]
+    is_generated_set = test_set.number >= FIRST_NUMBER
     if options["seed"] is not None and is_generated_set:
         arguments += ["--seed", str(options["seed"])]
     if options["file"] != DEFAULT_TEST_SETS_PATH:

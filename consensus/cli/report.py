@@ -3,7 +3,6 @@
 import argparse
 import json
 import time
-from itertools import chain
 from pathlib import Path
 from typing import Any
 
@@ -19,12 +18,11 @@ from consensus.cli.common.command import (
     table_console,
     until_sigterm,
 )
-from consensus.cli.testset import DEFAULT_TEST_SETS_PATH, read_sets, require_sets
+from consensus.cli.testset import DEFAULT_TEST_SETS_PATH, print_remarks, read_sets, require_sets
 from consensus.course.report import htmlfile
 from consensus.course.report.answers import CaseResult
 from consensus.course.report.cases import CASES, Case
 from consensus.course.report.runner import ACCOUNTS, DEFAULT_BANK_SIZE, fill
-from consensus.course.testset.banks import bank_for, remarks_on
 from consensus.supervisor.temporary_bank import to_stderr
 
 
@@ -60,11 +58,7 @@ async def _main(options: dict[str, Any]) -> int:
         require_writable("--output", options["output"].with_suffix(".json"))
         if options["output"].suffix == ".json":
             raise UsageError("--output: name the HTML file; the JSON file is written next to it")
-    sets_remarks = (
-        remarks_on(each, bank_for(each, DEFAULT_BANK_SIZE)[0], options["accounts"]) for each in test_sets
-    )
-    for remark in dict.fromkeys(chain.from_iterable(sets_remarks)):
-        to_stderr(f"{path.name}: {remark}")
+    print_remarks(path, test_sets, DEFAULT_BANK_SIZE, options["accounts"])
     started_at = time.monotonic()
     results = await fill(cases, test_sets, Progress(len(cases), options["progress"]), options["accounts"])
     document: dict[str, Any] = {

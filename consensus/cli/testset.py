@@ -134,6 +134,12 @@ def require_sets(sets: list[TestSet], path: Path) -> list[TestSet]:
     return sets
 
 
+def print_remarks(path: Path, sets: list[TestSet], default_size: BankSize, accounts: int) -> None:
+    remarks = (text for each in sets for text in remarks_on(each, bank_for(each, default_size)[0], accounts))
+    for remark in dict.fromkeys(remarks):
+        to_stderr(f"{path.name}: {remark}")
+
+
 def select_sets(sets: list[TestSet], wanted: str) -> list[TestSet]:
     if not wanted.strip():
         return sets

@@ -60,13 +60,12 @@ class Allowed(NamedTuple):
 
 
 def allowed_for_transfer(expected: Expectations, transfer: Transfer) -> Allowed:
-    accounts = (transfer.sender, transfer.receiver)
     if not expected.moves_money(transfer):
         return Allowed("any answer that moves no money")
-    holds = {account: expected.states.balances(account) for account in accounts}
-    if lost_majority_text := expected.describe_lost_majority(accounts):
+    holds = {account: expected.states.balances(account) for account in transfer.accounts}
+    if lost_majority_text := expected.describe_lost_majority(transfer.accounts):
         return Allowed(f"not committed: {lost_majority_text}", holds)
-    if expected.may_be_locked(accounts):
+    if expected.may_be_locked(transfer.accounts):
         return Allowed(_MAY_BE_LOCKED, holds)
     funds = holds[transfer.sender]
     outcomes = [COMMITTED] if funds is None or max(funds) >= transfer.amount else []
@@ -103,17 +102,16 @@ def outcome_of(reply: Reply) -> str:
 
 def judge_transfer(expected: Expectations, transfer: Transfer, reply: Reply) -> Wrong | None:
     outcome = outcome_of(reply)
-    accounts = (transfer.sender, transfer.receiver)
     if not expected.moves_money(transfer):
         # A bank may refuse a transfer to the same account or of amount 0, or commit it without an effect.
         is_noop = transfer.sender == transfer.receiver or transfer.amount == 0
-        accounts_exist = all(expected.members(account) for account in accounts)
+        accounts_exist = all(expected.members(account) for account in transfer.accounts)
         if outcome == COMMITTED and not (is_noop and accounts_exist):
             return Wrong("not committed: an account does not exist, or the amount is below 0")
         return None
-    lost_majority_text = expected.describe_lost_majority(accounts)
+    lost_majority_text = expected.describe_lost_majority(transfer.accounts)
     states = expected.states
-    can_decide = expected.can_decide(accounts)
+    can_decide = expected.can_decide(transfer.accounts)
     expected.record_sent(transfer, outcome)
     if outcome == COMMITTED:
         if lost_majority_text:

@@ -23,6 +23,10 @@ class Transfer(NamedTuple):
     receiver: int
     amount: int
 
+    @property
+    def accounts(self) -> tuple[int, int]:
+        return self.sender, self.receiver
+
     def delta(self, account: int) -> int:
         credit = self.amount if account == self.receiver else 0
         debit = self.amount if account == self.sender else 0
@@ -86,7 +90,7 @@ class PossibleStates:
         if not self._keep_states(transfer.sender, lambda balance: balance >= transfer.amount):
             return False
         self._apply(transfer)
-        for account in (transfer.sender, transfer.receiver):
+        for account in transfer.accounts:
             self._add_reachable_states(self._group_for(account))
         return True
 
@@ -105,7 +109,7 @@ class PossibleStates:
                 if group is receiver_group:
                     self._group_by_account[account] = sender_group
         sender_group.transfers.append(transfer)
-        self._group_by_account |= dict.fromkeys((transfer.sender, transfer.receiver), sender_group)
+        self._group_by_account |= dict.fromkeys(transfer.accounts, sender_group)
         self._add_reachable_states(sender_group)
 
     def _group_for(self, account: int) -> _Group:
@@ -140,7 +144,7 @@ class PossibleStates:
                 group.masks = {(mask & low_bits) | ((mask >> 1) & ~low_bits) for mask in group.masks}
 
     def _apply(self, transfer: Transfer) -> None:
-        for account in (transfer.sender, transfer.receiver):
+        for account in transfer.accounts:
             balance = self._settled_balances.get(account, self._initial_balance)
             self._settled_balances[account] = balance + transfer.delta(account)
 
@@ -217,11 +221,10 @@ class Expectations:
         Even then, a cross-cluster transfer may have been prepared on some nodes.
         """
         is_cross_cluster = self.members(transfer.sender) != self.members(transfer.receiver)
-        accounts = (transfer.sender, transfer.receiver)
         if outcome == "committed":
             # The commit proves that earlier locks on these accounts were released. Only a transfer with an
             # unknown outcome may still run and lock them again.
-            for account in accounts:
+            for account in transfer.accounts:
                 self._lagging_nodes.difference_update(self.members(account))
                 self._possible_lock_holders[account] = [
                     (earlier_transfer, is_unknown)
@@ -231,7 +234,7 @@ class Expectations:
         if is_cross_cluster or outcome in ("committed", "unknown"):
             self._maybe_applied.append(transfer)
         if is_cross_cluster or outcome == "unknown":
-            for account in accounts:
+            for account in transfer.accounts:
                 self._possible_lock_holders.setdefault(account, []).append((transfer, outcome == "unknown"))
 
     def may_be_locked(self, accounts: Iterable[int]) -> bool:
@@ -239,12 +242,11 @@ class Expectations:
         accounts_to_visit, reached_accounts = list(accounts), set(accounts)
         while accounts_to_visit:
             for transfer, is_unknown in self._possible_lock_holders.get(accounts_to_visit.pop(), ()):
-                transfer_accounts = (transfer.sender, transfer.receiver)
-                if self.describe_lost_majority(transfer_accounts):
+                if self.describe_lost_majority(transfer.accounts):
                     return True
                 if is_unknown:  # it may in turn be waiting for a lock on its other account
-                    accounts_to_visit += set(transfer_accounts) - reached_accounts
-                    reached_accounts.update(transfer_accounts)
+                    accounts_to_visit += set(transfer.accounts) - reached_accounts
+                    reached_accounts.update(transfer.accounts)
         return False
 
     def can_decide(self, accounts: Sequence[int]) -> bool:

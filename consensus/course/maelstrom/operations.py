@@ -65,9 +65,7 @@ class Operation(msgspec.Struct, eq=False):
 def compact_json(value: Any) -> str:
     """Format a JSON value for a report: on one line, without message ids, and cut off at ``TEXT_MAX``."""
     if isinstance(value, dict):
-        value = {
-            name: field_value for name, field_value in value.items() if name not in ("msg_id", "in_reply_to")
-        }
+        value = {name: each for name, each in value.items() if name not in ("msg_id", "in_reply_to")}
     text = msgspec.json.encode(value).decode()
     return text if len(text) <= TEXT_MAX else f"{text[:TEXT_MAX]}…"
 

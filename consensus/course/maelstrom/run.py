@@ -92,13 +92,7 @@ class Plan(msgspec.Struct, frozen=True):
 
 
 class Run:
-    def __init__(
-        self,
-        plan: Plan,
-        workload: Workload,
-        rng: random.Random,
-        on_message: OnMessage = lambda event, message: None,
-    ) -> None:
+    def __init__(self, plan: Plan, workload: Workload, rng: random.Random, on_message: OnMessage) -> None:
         self.plan = plan
         self.rng = rng
         self.workload = workload

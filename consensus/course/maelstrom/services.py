@@ -131,10 +131,8 @@ class SequentialStore(Store):
         return value
 
     def _value_at(self, key: bytes, version: int) -> bytes | None:
-        for entry in reversed(self._history_by_key.get(key, [])):
-            if entry.written_at <= version:
-                return entry.value
-        return None
+        history = reversed(self._history_by_key.get(key, []))
+        return next((entry.value for entry in history if entry.written_at <= version), None)
 
 
 class LastWriteWinsStore(Store):

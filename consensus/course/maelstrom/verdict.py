@@ -167,13 +167,8 @@ class Result(msgspec.Struct):
     def ok(self) -> bool:
         return self.verdict == "ok"
 
-    def total(self, outcome: str = "") -> int:
-        return sum(
-            count
-            for count_by_outcome in self.counts.values()
-            for counted_outcome, count in count_by_outcome.items()
-            if not outcome or counted_outcome == outcome
-        )
+    def total(self) -> int:
+        return sum(sum(count_by_outcome.values()) for count_by_outcome in self.counts.values())
 
 
 class Progress:

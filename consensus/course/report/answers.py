@@ -48,7 +48,7 @@ class CaseResult(msgspec.Struct):
 
 
 def conclude(case: Case, filled: CaseResult, seconds: float) -> None:
-    """Record the duration of a case and set ``ok``.
+    """Record what a case asks for and how long it took, and set ``ok``.
 
     If the case has no error yet, each missing part is recorded as an error.
     """
@@ -66,7 +66,7 @@ def conclude(case: Case, filled: CaseResult, seconds: float) -> None:
         filled.wrong = [
             f"the form asks for {part}, which is missing" for part in case.parts if not is_present[part]
         ]
-    filled.seconds = round(seconds, 1)
+    filled.asks, filled.seconds = list(case.parts), round(seconds, 1)
     filled.ok = not filled.wrong
 
 

@@ -147,8 +147,7 @@ class _FormRunner:
 
     async def _run_case(self, case: Case, bank: LocalBank, started_at: float) -> None:
         self._listener.begins(case)
-        filled = CaseResult(case.number, case.title, asks=list(case.parts))
-        filled.bank = str(BankSize.of(bank.topology))
+        filled = CaseResult(case.number, case.title, bank=str(BankSize.of(bank.topology)))
         if case.load is not None:
             await fill_load(case, case.load, bank, filled)
         else:
@@ -160,9 +159,7 @@ class _FormRunner:
         self._record_result(case, filled, started_at)
 
     def _record_failure(self, case: Case, cause: str, started_at: float) -> None:
-        self._record_result(
-            case, CaseResult(case.number, case.title, wrong=[cause], asks=list(case.parts)), started_at
-        )
+        self._record_result(case, CaseResult(case.number, case.title, wrong=[cause]), started_at)
 
     def _record_result(self, case: Case, filled: CaseResult, started_at: float) -> None:
         conclude(case, filled, time.monotonic() - started_at)

@@ -66,11 +66,8 @@ class Oracle:
         """
         live_nodes = set(live)
         expected = Expected()
-        # Both node_balances and cluster_balances hold only the accounts that a transfer has changed.
-        node_balances: dict[int, dict[int, int]] = {
-            node: {} for nodes in self.members.values() for node in nodes
-        }
-        cluster_balances: dict[int, dict[int, int]] = {cluster: {} for cluster in self.members}
+        balances: dict[int, int] = {}  # of the accounts that a transfer has changed
+        node_balances: dict[int, dict[int, int]] = {}  # a copy from when each node last caught up
         used_accounts: set[int] = set()
 
         def has_majority(cluster: int) -> bool:
@@ -95,40 +92,29 @@ class Oracle:
                     outcome = "none"
                 elif kind == "read":
                     outcome = "ok"
-                    balance_read = cluster_balances[touched_clusters[0]].get(accounts[0], self.balance)
+                    balance_read = balances.get(accounts[0], self.balance)
                 else:
                     assert kind == "transfer", kind
-                    sender_cluster, receiver_cluster = touched_clusters
-                    outcome = self._apply_transfer(
-                        cluster_balances[sender_cluster], cluster_balances[receiver_cluster], *arguments
-                    )
+                    outcome = self._apply_transfer(balances, *arguments)
             expected.outcomes.append(outcome)
             expected.reads.append(balance_read)
             # The live nodes of each cluster with a majority catch up.
-            for cluster in self.members:
-                if has_majority(cluster):
-                    for node in self.members[cluster]:
-                        if node in live_nodes:
-                            node_balances[node] = dict(cluster_balances[cluster])
+            caught_up = dict(balances)
+            for cluster in filter(has_majority, self.members):
+                for node in live_nodes.intersection(self.members[cluster]):
+                    node_balances[node] = caught_up
         for account in sorted(used_accounts):
-            nodes = self.members[self.cluster(account)]
             expected.balances[account] = {
-                node: node_balances[node].get(account, self.balance) for node in nodes
+                node: node_balances.get(node, {}).get(account, self.balance)
+                for node in self.members[self.cluster(account)]
             }
         return expected
 
-    def _apply_transfer(
-        self,
-        sender_balances: dict[int, int],
-        receiver_balances: dict[int, int],
-        sender: int,
-        receiver: int,
-        amount: int,
-    ) -> str:
-        if sender_balances.get(sender, self.balance) < amount:
+    def _apply_transfer(self, balances: dict[int, int], sender: int, receiver: int, amount: int) -> str:
+        if balances.get(sender, self.balance) < amount:
             return "aborted"
-        sender_balances[sender] = sender_balances.get(sender, self.balance) - amount
-        receiver_balances[receiver] = receiver_balances.get(receiver, self.balance) + amount
+        balances[sender] = balances.get(sender, self.balance) - amount
+        balances[receiver] = balances.get(receiver, self.balance) + amount
         return "committed"
 
 
