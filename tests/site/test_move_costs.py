@@ -68,7 +68,7 @@ async def test_the_page_and_the_command_say_that_waits_in_bulks_are_not_counted(
     await records.add(row)
     page = (await site.get(f"/redistributions/{row.key}/")).text
     for text in (page, _costs_in_words(row.costs)):
-        said = [line for line in text.splitlines() if "had to wait" in line and "nobody" not in line]
+        said = [line for line in text.splitlines() if "had to wait" in line and "Nobody" not in line]
         assert said and all("bulks" in line for line in said)
 
 
