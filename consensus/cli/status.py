@@ -79,7 +79,7 @@ def _table(bank: Survey) -> Iterator[str]:
     lines = {id: "  " + "  ".join(map(str.ljust, row, widths)).rstrip() for id, row in rows.items()}
     for cluster in bank.clusters:
         count = cluster.survives
-        reserve = f", survives {count or 'no'} more failure{'s' * (count > 1)}"
+        reserve = f", survives {count or 'no'} more failure{'s' * (count != 1)}"
         yield f"cluster {cluster.id}: {cluster.state}{'' if cluster.state == 'stopped' else reserve}"
         yield from (lines[0], *(lines[node.id] for node in cluster.nodes), "")
 
