@@ -7,11 +7,10 @@ its parent.
 """
 
 import asyncio
+import pickle
 import sys
 import time
 from asyncio.subprocess import PIPE, Process
-from collections import deque
-from types import TracebackType
 from typing import Final, Self
 
 import msgspec
@@ -19,12 +18,11 @@ import uvloop
 
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.load import Load, Share, Window
-from consensus.benchmark.metrics import Counts, RunMetrics
+from consensus.benchmark.metrics import RunMetrics
 from consensus.benchmark.options import BenchOptions
 from consensus.protocol.topology import Topology
 
 LINE_BYTES_MAX: Final = 64 << 20
-STDERR_LINES_MAX: Final = 20
 START_DELAY_S: Final = 0.1
 """The processes start this long after the start command is sent, so that all of them receive it in time."""
 EXIT_TIMEOUT_S: Final = 5.0
@@ -59,12 +57,12 @@ class GeneratorReport(msgspec.Struct, frozen=True, omit_defaults=True):
 
     Attributes:
         ready: the process has opened its connections.
-        counts: the operations that finished since the previous report, up to the time ``until_s``.
+        tally: the pickled metrics of what finished since the previous report, up to the time ``until_s``.
         window: the period that the process measured. Only its last report has this field.
     """
 
     ready: bool = False
-    counts: Counts | None = None
+    tally: bytes = b""
     until_s: float = 0.0
     window: Window | None = None
 
@@ -100,14 +98,22 @@ class GeneratorPool:
                 self._stderr_tasks.append(asyncio.create_task(_last_stderr_line(process)))
                 await _send_message(process, job)
         except BaseException:
-            await self._stop_processes()
+            await self.__aexit__()
             raise
         return self
 
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        await self._stop_processes()
+    async def __aexit__(self, *_: object) -> None:
+        for process in self._processes:
+            assert process.stdin is not None
+            process.stdin.close()
+        for process in self._processes:
+            try:
+                await asyncio.wait_for(process.wait(), EXIT_TIMEOUT_S)
+            except TimeoutError:
+                process.kill()
+                await process.wait()
+        for stderr_task in self._stderr_tasks:
+            stderr_task.cancel()
 
     async def ready(self) -> None:
         reports = await asyncio.gather(*map(self._next_report, range(len(self._processes))))
@@ -143,8 +149,8 @@ class GeneratorPool:
     async def _collect_reports(self, process_index: int) -> None:
         while process_index not in self._windows:
             report = await self._next_report(process_index)
-            if report.counts is not None:
-                self.tally.add(report.counts)
+            if report.tally:
+                self.tally.add(pickle.loads(report.tally))
                 self._reported_until_s[process_index] = report.until_s
             if report.window is not None:
                 self._windows[process_index] = report.window
@@ -158,19 +164,6 @@ class GeneratorPool:
             raise GeneratorError(f"load generator {process_index + 1} failed: {error or 'without a message'}")
         return msgspec.json.decode(line, type=GeneratorReport)
 
-    async def _stop_processes(self) -> None:
-        for process in self._processes:
-            assert process.stdin is not None
-            process.stdin.close()
-        for process in self._processes:
-            try:
-                await asyncio.wait_for(process.wait(), EXIT_TIMEOUT_S)
-            except TimeoutError:
-                process.kill()
-                await process.wait()
-        for stderr_task in self._stderr_tasks:
-            stderr_task.cancel()
-
 
 async def _send_message(process: Process, message: Job | Begin | End) -> None:
     assert process.stdin is not None
@@ -183,21 +176,20 @@ async def _send_message(process: Process, message: Job | Begin | End) -> None:
 
 async def _last_stderr_line(process: Process) -> str:
     assert process.stderr is not None
-    lines: deque[str] = deque(maxlen=STDERR_LINES_MAX)
+    last = ""
     async for line in process.stderr:
-        if text := line.decode("utf-8", "replace").strip():
-            lines.append(text)
-    return lines[-1] if lines else ""
+        last = line.decode("utf-8", "replace").strip() or last
+    return last
 
 
-async def main() -> int:
+async def main() -> None:
     stdin = asyncio.StreamReader(limit=LINE_BYTES_MAX)
     await asyncio.get_running_loop().connect_read_pipe(
         lambda: asyncio.StreamReaderProtocol(stdin), sys.stdin.buffer
     )
     line = await stdin.readline()
     if not line:  # the parent closed standard input
-        return 0
+        return
     job = msgspec.json.decode(line, type=Job)
     load = Load(job.topology, job.secret, job.options, job.share)
     try:
@@ -208,7 +200,6 @@ async def main() -> int:
             await _measure(load, msgspec.json.decode(line, type=Begin), stdin)
     finally:
         await load.close()
-    return 0
 
 
 async def _measure(load: Load, begin: Begin, stdin: asyncio.StreamReader) -> None:
@@ -219,9 +210,7 @@ async def _measure(load: Load, begin: Begin, stdin: asyncio.StreamReader) -> Non
         await asyncio.wait((measure_task, report_task, input_task), return_when=asyncio.FIRST_COMPLETED)
         if measure_task.done() or (input_task.done() and input_task.result()):
             window = measure_task.result() if measure_task.done() else load.end_window()
-            _send_report(
-                GeneratorReport(counts=load.take_tally().counts(), until_s=window.ended_s, window=window)
-            )
+            _send_tally(load, window.ended_s, window)
     finally:
         for task in (measure_task, report_task, input_task):
             task.cancel()
@@ -232,7 +221,11 @@ async def _report_periodically(load: Load) -> None:
         # All processes report at the same ticks of the shared clock, so their counts can be added.
         await asyncio.sleep(REPORT_S - time.monotonic() % REPORT_S)
         if load.measuring:
-            _send_report(GeneratorReport(counts=load.take_tally().counts(), until_s=time.monotonic()))
+            _send_tally(load, time.monotonic())
+
+
+def _send_tally(load: Load, until_s: float, window: Window | None = None) -> None:
+    _send_report(GeneratorReport(tally=pickle.dumps(load.take_tally()), until_s=until_s, window=window))
 
 
 def _send_report(report: GeneratorReport) -> None:
@@ -242,9 +235,6 @@ def _send_report(report: GeneratorReport) -> None:
 
 if __name__ == "__main__":
     try:
-        with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-            status = runner.run(main())
+        uvloop.run(main())
     except (LoadError, TimeoutError, BrokenPipeError) as error:
-        sys.stderr.write(f"{error}\n")
-        status = 1
-    sys.exit(status)
+        sys.exit(str(error))

@@ -2,11 +2,9 @@
 
 import math
 import time
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Sequence
 from typing import Any, Final
-
-import msgspec
 
 from consensus.client.results import ABORTED, COMMITTED, UNKNOWN, ReadValues, TxResult
 from consensus.percentiles import rank
@@ -17,29 +15,6 @@ PLOTTED_PERCENTILES: Final = (
     *map(float, range(0, 90, 5)), *map(float, range(90, 99)),
     99.0, 99.5, 99.9, 99.95, 99.99, 100.0,
 )  # fmt: skip
-
-
-class KindCounts(msgspec.Struct, frozen=True):
-    """The serialisable counts of one kind of operation. ``latency`` maps a latency in µs to a count."""
-
-    succeeded: int
-    latency: dict[int, int]
-    failed: int = 0
-
-
-class Counts(msgspec.Struct, frozen=True):
-    """The serialisable form of a :class:`RunMetrics`. A load generator process sends it to its parent."""
-
-    started_s: float
-    unknown: int
-    reads_refused: int
-    aborted: dict[str, int]
-    refused: dict[str, int]
-    retried: dict[str, int]
-    kinds: dict[str, KindCounts]
-    operations: dict[str, KindCounts]
-    outcomes: dict[str, dict[int, int]]
-    bins: dict[int, int]
 
 
 class Latencies:
@@ -117,41 +92,24 @@ class Latencies:
 
 
 class KindMetrics:
+    """The counts of one kind of operation. Failed ones are in the latencies, but not in the throughput.
+
+    ``failed`` is kept only for the operations of a mixed workload, such as SmallBank's ``send_payment``.
+    """
+
     def __init__(self) -> None:
         self.succeeded = 0
+        self.failed = 0
         self.latency = Latencies()
 
     def report(self, rate: float) -> dict[str, Any]:
         """Throughput and latencies. ``rate`` is 1 divided by the measured duration in seconds."""
         return {"throughput_tps": round(self.succeeded * rate, 1), "latency_ms": self.latency.report()}
 
-    def counts(self) -> KindCounts:
-        return KindCounts(self.succeeded, self.latency.counts)
-
-    def add(self, counts: KindCounts) -> None:
-        self.succeeded += counts.succeeded
-        self.latency.merge(counts.latency)
-
-
-class OperationMetrics(KindMetrics):
-    """The counts of one kind of operation in a mixed workload, such as SmallBank's ``send_payment``.
-
-    Failed operations are included in the latencies, but not in the throughput.
-    """
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.failed = 0
-
-    def report(self, rate: float) -> dict[str, Any]:
-        return {**super().report(rate), "succeeded": self.succeeded, "failed": self.failed}
-
-    def counts(self) -> KindCounts:
-        return KindCounts(self.succeeded, self.latency.counts, self.failed)
-
-    def add(self, counts: KindCounts) -> None:
-        super().add(counts)
-        self.failed += counts.failed
+    def add(self, other: KindMetrics) -> None:
+        self.succeeded += other.succeeded
+        self.failed += other.failed
+        self.latency.merge(other.latency.counts)
 
 
 class RunMetrics:
@@ -170,7 +128,7 @@ class RunMetrics:
         self.cross = KindMetrics()
         self.reads = KindMetrics()
         self.reads_refused = 0
-        self.operations: dict[str, OperationMetrics] = {}
+        self.operations: defaultdict[str, KindMetrics] = defaultdict(KindMetrics)
         self.outcomes = {COMMITTED: Latencies(), ABORTED: Latencies()}
         self.bins: Counter[int] = Counter()
         """The timeline: the number of successes in each interval of ``BIN_S``."""
@@ -238,49 +196,29 @@ class RunMetrics:
 
     def record_operation(self, kind: str, succeeded: bool, latency_ms: float) -> None:
         """Count an operation of a mixed workload by kind. Callers also count it as a read or transfer."""
-        metrics = self._metrics_for(kind)
+        metrics = self.operations[kind]
         if succeeded:
             metrics.succeeded += 1
         else:
             metrics.failed += 1
         metrics.latency.add(latency_ms)
 
-    def _metrics_for(self, kind: str) -> OperationMetrics:
-        metrics = self.operations.get(kind)
-        if metrics is None:
-            metrics = self.operations[kind] = OperationMetrics()
-        return metrics
-
-    def counts(self) -> Counts:
-        return Counts(
-            started_s=self.started_s,
-            unknown=self.unknown,
-            reads_refused=self.reads_refused,
-            aborted=dict(self.aborted),
-            refused=dict(self.refused),
-            retried=dict(self.retried),
-            kinds={name: kind.counts() for name, kind in self._kinds().items()},
-            operations={name: kind.counts() for name, kind in self.operations.items()},
-            outcomes={name: latencies.counts for name, latencies in self.outcomes.items()},
-            bins=dict(self.bins),
-        )
-
-    def add(self, counts: Counts) -> None:
+    def add(self, other: RunMetrics) -> None:
         """Add another process's counts for the same window, keeping the earlier start time."""
-        start_times = [at_s for at_s in (self.started_s, counts.started_s) if at_s]  # 0 means not started
+        start_times = [at_s for at_s in (self.started_s, other.started_s) if at_s]  # 0 means not started
         self.started_s = min(start_times, default=0.0)
-        self.unknown += counts.unknown
-        self.reads_refused += counts.reads_refused
-        self.aborted.update(counts.aborted)
-        self.refused.update(counts.refused)
-        self.retried.update(counts.retried)
-        self.bins.update(counts.bins)
-        for name, kind in self._kinds().items():
-            kind.add(counts.kinds[name])
-        for name, kind_counts in counts.operations.items():
-            self._metrics_for(name).add(kind_counts)
-        for name, latencies in self.outcomes.items():
-            latencies.merge(counts.outcomes[name])
+        self.unknown += other.unknown
+        self.reads_refused += other.reads_refused
+        self.aborted.update(other.aborted)
+        self.refused.update(other.refused)
+        self.retried.update(other.retried)
+        self.bins.update(other.bins)
+        for name, kind in other._kinds().items():
+            self._kinds()[name].add(kind)
+        for name, kind in other.operations.items():
+            self.operations[name].add(kind)
+        for name, latencies in other.outcomes.items():
+            self.outcomes[name].merge(latencies.counts)
 
     def _kinds(self) -> dict[str, KindMetrics]:
         return {"intra": self.intra, "cross": self.cross, "read": self.reads}
@@ -321,7 +259,8 @@ class RunMetrics:
             "distribution": self.distribution(),
             "by_kind": {name: kind.report(inverse_duration) for name, kind in self._kinds().items()},
             "by_operation": {
-                name: self.operations[name].report(inverse_duration) for name in sorted(self.operations)
+                name: kind.report(inverse_duration) | {"succeeded": kind.succeeded, "failed": kind.failed}
+                for name, kind in sorted(self.operations.items())
             },
             "by_outcome": {name: latencies.report() for name, latencies in self.outcomes.items()},
             "timeline": self.timeline(duration_s),
@@ -332,12 +271,8 @@ class RunMetrics:
         latencies = self.all_latencies()
         if not latencies.count:
             return []
-        return [
-            [percentile, ms]
-            for percentile, ms in zip(
-                PLOTTED_PERCENTILES, latencies.percentiles(PLOTTED_PERCENTILES), strict=True
-            )
-        ]
+        values_ms = latencies.percentiles(PLOTTED_PERCENTILES)
+        return [[percentile, ms] for percentile, ms in zip(PLOTTED_PERCENTILES, values_ms, strict=True)]
 
     def timeline(self, duration_s: float) -> dict[str, Any]:
         """Successful operations in each bin of the window; the last bin may be shorter."""

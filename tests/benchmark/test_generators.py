@@ -2,17 +2,17 @@
 
 import asyncio
 import json
+import pickle
 import random
 from collections.abc import AsyncIterator
 from pathlib import Path
 
-import msgspec
 import pytest
 
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.generator_pool import GeneratorError, GeneratorPool
 from consensus.benchmark.load import Share, Window
-from consensus.benchmark.metrics import Counts, Latencies, RunMetrics
+from consensus.benchmark.metrics import Latencies, RunMetrics
 from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.runner import generator_usage, run_bench
 from consensus.cli.bench.output import JsonProgressPrinter
@@ -137,8 +137,7 @@ def test_merged_metrics_equal_those_of_a_single_process() -> None:
             if reason:
                 metrics.record_retry(tx_result)
     for part in partial_metrics:
-        encoded_counts = msgspec.json.encode(part.counts())
-        merged_metrics.add(msgspec.json.decode(encoded_counts, type=Counts))
+        merged_metrics.add(pickle.loads(pickle.dumps(part)))
     merged_report, single_report = merged_metrics.report(2.0), single_metrics.report(2.0)
     # The clock decides which timeline bin counts an operation, so only the sums of the bins are compared.
     assert sum(merged_metrics.bins.values()) == sum(single_metrics.bins.values()) > 0
