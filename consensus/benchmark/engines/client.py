@@ -73,12 +73,7 @@ class EngineClient:
         await self.disconnect()
 
     def submit_nowait(
-        self,
-        legs: Sequence[int],
-        on_done: Callable[[TxResult], None],
-        conditions: Sequence[int] = (),
-        deadline_s: float | None = None,
-        tx_id: TxId | None = None,
+        self, legs: Sequence[int], on_done: Callable[[TxResult], None], conditions: Sequence[int] = ()
     ) -> None:
         """Run a transfer and call ``on_done`` once, on the event loop."""
         self._spawn(self._submit(tuple(legs), _required_versions(conditions), on_done))
@@ -90,7 +85,6 @@ class EngineClient:
         level: Level = Level.LINEARIZABLE,
         bound_ms: int = 0,
         versions: tuple[int, ...] = (),
-        deadline_s: float | None = None,
     ) -> None:
         self._spawn(self._read(accounts, on_done))
 

@@ -9,7 +9,8 @@ import asyncio
 import hashlib
 import os
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import aclosing, asynccontextmanager
+from itertools import batched
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -142,22 +143,15 @@ async def _wait_for_leader(
                         return statuses[leader_port].version, leader_port
                 await asyncio.sleep(POLL_S)
     finally:
-        await asyncio.gather(*(api.close() for api in api_by_port.values()))
+        await asyncio.gather(*(api.aclose() for api in api_by_port.values()))
 
 
 async def _create_accounts(bank: EtcdBank) -> None:
-    api = EtcdApi(bank.ports[0])
-    encoded_balance = b"%d" % bank.topology.initial_balance
-    try:
-        for first_account in range(1, bank.topology.accounts + 1, OPERATIONS_MAX):
-            end_account = min(first_account + OPERATIONS_MAX, bank.topology.accounts + 1)
-            puts = [
-                RequestOp(request_put=PutRequest(key=key_of(account), value=encoded_balance))
-                for account in range(first_account, end_account)
-            ]
+    balance = b"%d" % bank.topology.initial_balance
+    async with aclosing(EtcdApi(bank.ports[0])) as api:
+        for accounts in batched(range(1, bank.topology.accounts + 1), OPERATIONS_MAX):
+            puts = [RequestOp(request_put=PutRequest(key=key_of(each), value=balance)) for each in accounts]
             await api.txn(TxnRequest(success=puts))
-    finally:
-        await api.close()
 
 
 async def audit(bank: EtcdBank) -> dict[str, Any]:
@@ -181,9 +175,8 @@ async def audit(bank: EtcdBank) -> dict[str, Any]:
 
 
 async def _total_and_digest(port: int) -> tuple[int, str]:
-    api = EtcdApi(port)
     total, digest, start_key = 0, hashlib.blake2b(), PREFIX
-    try:
+    async with aclosing(EtcdApi(port)) as api:
         while True:
             page = await api.range(
                 RangeRequest(key=start_key, range_end=KEY_RANGE_END, limit=KEYS_PER_PAGE, serializable=True)
@@ -194,5 +187,3 @@ async def _total_and_digest(port: int) -> tuple[int, str]:
             if not page.more:
                 return total, digest.hexdigest()
             start_key = page.kvs[-1].key + b"\0"  # the smallest key after the last one read
-    finally:
-        await api.close()

@@ -105,5 +105,5 @@ class EtcdApi:
             response_deserializer=_MESSAGE_CLASSES[f"{name}Response"].FromString,
         )
 
-    async def close(self) -> None:
+    async def aclose(self) -> None:
         await self._channel.close()

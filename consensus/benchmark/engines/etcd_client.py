@@ -33,11 +33,7 @@ CONNECTIONS: Final = 4
 
 
 class EtcdClient(EngineClient):
-    """Sends every request to the leader, which saves a hop inside etcd.
-
-    A transfer is an optimistic transaction. It reads its accounts, then writes the new balances on the
-    condition that none has changed since. Otherwise etcd returns the current values, and it tries again.
-    """
+    """Sends every request to the leader, which saves a hop inside etcd."""
 
     failures = (grpc.aio.AioRpcError,)
 
@@ -53,7 +49,7 @@ class EtcdClient(EngineClient):
         self._round_robin = itertools.cycle(self._connections)
 
     async def disconnect(self) -> None:
-        await asyncio.gather(*(connection.close() for connection in self._connections))
+        await asyncio.gather(*(connection.aclose() for connection in self._connections))
 
     async def transfer(self, legs: tuple[int, ...], versions: dict[int, int]) -> str | None:
         deadline_s = time.monotonic() + DEADLINE_S

@@ -16,8 +16,7 @@ import os
 import shutil
 import tempfile
 from collections.abc import AsyncIterator, Iterable
-from contextlib import asynccontextmanager
-from functools import partial
+from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -81,19 +80,20 @@ class Server(NamedTuple):
     port: int
     folder: Path
 
+    @property
+    def address(self) -> dict[str, Any]:
+        """The arguments for connecting. The Unix sockets of all servers are beside their folders."""
+        return {"host": str(self.folder.parent), "port": self.port, "user": USER, "database": DATABASE}
+
 
 class Shard(NamedTuple):
-    cluster: Cluster
     primary: Server
     standbys: list[Server]
 
 
 class PostgresBank(NamedTuple):
-    """The running servers, the folder of their Unix sockets (``socket``), and the PostgreSQL version."""
-
     topology: Topology
     shards: dict[ClusterId, Shard]
-    socket: Path
     version: str
 
 
@@ -105,17 +105,15 @@ async def postgres_bank(topology: Topology, clients: int) -> AsyncIterator[Postg
         if os.getuid() == 0:
             shutil.chown(temp_folder, USER)
         ports = iter(free_ports(len(topology.clusters) * (1 + STANDBYS)))
-        servers_to_stop: list[Server] = []
-        run_program = _ProgramRunner(bin_folder, temp_folder)
-        try:
+        async with _ProgramRunner(bin_folder, temp_folder) as run_program:
             shards: dict[ClusterId, Shard] = {}
             for cluster in topology.clusters:
                 primary = Server(next(ports), temp_folder / f"primary-{cluster.id}")
                 await run_program("initdb", "-D", primary.folder, "-A", "trust", "-U", USER, "--no-sync")
-                _configure(primary, temp_folder, clients, [f"standby_{i + 1}" for i in range(STANDBYS)])
-                await run_program.start_server(primary, servers_to_stop)
-                shards[cluster.id] = Shard(cluster, primary, [])
-                await _create_accounts(primary, temp_folder, cluster, topology.initial_balance)
+                _configure(primary, clients, [f"standby_{i + 1}" for i in range(STANDBYS)])
+                await run_program.start_server(primary)
+                shards[cluster.id] = Shard(primary, [])
+                await _create_accounts(primary, cluster, topology.initial_balance)
                 for i in range(STANDBYS):
                     standby = Server(next(ports), temp_folder / f"standby-{cluster.id}-{i + 1}")
                     standby_name = f"standby_{i + 1}"
@@ -125,24 +123,23 @@ async def postgres_bank(topology: Topology, clients: int) -> AsyncIterator[Postg
                     # Copy the primary's data. -R configures the copy as a standby.
                     options = ("-d", primary_conninfo, "-R", "-c", "fast", "-X", "stream")
                     await run_program("pg_basebackup", "-D", standby.folder, *options)
-                    _configure(standby, temp_folder, clients, [])
-                    await run_program.start_server(standby, servers_to_stop)
+                    _configure(standby, clients, [])
+                    await run_program.start_server(standby)
                     shards[cluster.id].standbys.append(standby)
-                await _wait_for_standbys(primary, temp_folder)
-            version = await _fetch_version(shards[topology.clusters[0].id].primary, temp_folder)
-            yield PostgresBank(topology, shards, temp_folder, version)
-        finally:
-            for server in reversed(servers_to_stop):
-                await run_program("pg_ctl", "-D", server.folder, "-m", "immediate", "stop", check=False)
+                await _wait_for_standbys(primary)
+            async with _connected(primary) as connection:
+                version = await connection.fetchval("SHOW server_version")
+            yield PostgresBank(topology, shards, version)
 
 
-class _ProgramRunner:
-    """Runs PostgreSQL's programs.
+class _ProgramRunner(AsyncExitStack):
+    """Runs PostgreSQL's programs, and on exit stops the servers that it has started.
 
     The programs refuse to run as root. If this process is root, it runs them as the user ``postgres``.
     """
 
     def __init__(self, bin_folder: Path, temp_folder: Path) -> None:
+        super().__init__()
         self._bin_folder = bin_folder
         self._working_folder = temp_folder
         self._runuser_prefix = ("runuser", "-u", USER, "--") if os.getuid() == 0 else ()
@@ -165,50 +162,44 @@ class _ProgramRunner:
                 stderr_tail = stderr_file.read().decode("utf-8", "replace")[-500:]
                 raise RuntimeError(f"{program} failed: {stderr_tail}")
 
-    async def start_server(self, server: Server, servers_to_stop: list[Server]) -> None:
-        """Start a server. It is added to ``servers_to_stop`` first, so that a failed start is cleaned up."""
+    async def start_server(self, server: Server) -> None:
+        """Start a server. Its stop is arranged first, so that a failed start is cleaned up."""
         log = server.folder / "server.log"
-        servers_to_stop.append(server)
+        self.push_async_callback(self, "pg_ctl", "-D", server.folder, "-m", "immediate", "stop", check=False)
         await self("pg_ctl", "-D", server.folder, "-l", log, "-w", "-t", int(START_S), "start")
 
 
-def _configure(server: Server, temp_folder: Path, clients: int, standby_names: list[str]) -> None:
+def _configure(server: Server, clients: int, standby_names: list[str]) -> None:
     # Each client may hold a connection and a prepared transaction on every primary.
     max_connections = clients + 20
+    quorum = f"ANY 1 ({', '.join(standby_names)})" if standby_names else ""
     lines = [
         "listen_addresses = ''",
         f"port = {server.port}",
-        f"unix_socket_directories = '{temp_folder}'",
+        f"unix_socket_directories = '{server.folder.parent}'",
         f"max_connections = {max_connections}",
         f"max_prepared_transactions = {max_connections}",
         "hot_standby = on",
         "shared_buffers = '128MB'",
         "lock_timeout = '1s'",
         "deadlock_timeout = '50ms'",
+        f"synchronous_standby_names = '{quorum}'",
     ]
-    if standby_names:
-        lines.append(f"synchronous_standby_names = 'ANY 1 ({', '.join(standby_names)})'")
-    else:
-        lines.append("synchronous_standby_names = ''")
     with (server.folder / "postgresql.conf").open("a", encoding="utf-8") as file:
         file.write("\n".join(["", *lines, ""]))
 
 
-async def connect(socket: Path, port: int) -> Any:
-    return await asyncpg.connect(host=str(socket), port=port, user=USER, database=DATABASE)
-
-
 @asynccontextmanager
-async def _connected(socket: Path, port: int) -> AsyncIterator[Any]:
-    connection = await connect(socket, port)
+async def _connected(server: Server) -> AsyncIterator[Any]:
+    connection = await asyncpg.connect(**server.address)
     try:
         yield connection
     finally:
         await connection.close()
 
 
-async def _create_accounts(server: Server, temp_folder: Path, cluster: Cluster, balance: int) -> None:
-    async with _connected(temp_folder, server.port) as connection:
+async def _create_accounts(server: Server, cluster: Cluster, balance: int) -> None:
+    async with _connected(server) as connection:
         # The standbys do not exist yet, so commits must not wait for them.
         await connection.execute("SET synchronous_commit = local")
         await connection.execute(SCHEMA)
@@ -221,16 +212,11 @@ async def _create_accounts(server: Server, temp_folder: Path, cluster: Cluster, 
         await connection.execute("VACUUM ANALYZE accounts")
 
 
-async def _wait_for_standbys(server: Server, temp_folder: Path) -> None:
-    async with _connected(temp_folder, server.port) as connection:
+async def _wait_for_standbys(server: Server) -> None:
+    async with _connected(server) as connection:
         async with asyncio.timeout(START_S):
             while await connection.fetchval(COUNT_STANDBYS_QUERY) < STANDBYS:  # noqa: ASYNC110  (PostgreSQL sends no event)
                 await asyncio.sleep(POLL_S)
-
-
-async def _fetch_version(server: Server, temp_folder: Path) -> str:
-    async with _connected(temp_folder, server.port) as connection:
-        return str(await connection.fetchval("SHOW server_version"))
 
 
 async def audit(bank: PostgresBank) -> dict[str, Any]:
@@ -242,7 +228,7 @@ async def audit(bank: PostgresBank) -> dict[str, Any]:
     cluster_reports: list[dict[str, Any]] = []
     for cluster_id, shard in bank.shards.items():
         servers = (shard.primary, *shard.standbys)
-        states = await settled_states(partial(_fetch_state, bank), servers, SETTLE_S, POLL_S)
+        states = await settled_states(_fetch_state, servers, SETTLE_S, POLL_S)
         shard_total, _digest, prepared_count = states[0]  # the primary's state
         total += shard_total
         replicas_agree = len(set(states)) == 1 and not prepared_count
@@ -257,8 +243,8 @@ async def audit(bank: PostgresBank) -> dict[str, Any]:
     }
 
 
-async def _fetch_state(bank: PostgresBank, server: Server) -> tuple[int, str, int]:
-    async with _connected(bank.socket, server.port) as connection:
+async def _fetch_state(server: Server) -> tuple[int, str, int]:
+    async with _connected(server) as connection:
         total, digest = await connection.fetchrow(STATE_QUERY)
         prepared_count = await connection.fetchval("SELECT count(*) FROM pg_prepared_xacts")
         return int(total), str(digest), int(prepared_count)
@@ -294,13 +280,7 @@ class PostgresClient(EngineClient):
         """Open all connections in advance, because PostgreSQL starts a process for each one."""
         for cluster, shard in self._bank.shards.items():
             self._pools[cluster] = await asyncpg.create_pool(
-                host=str(self._bank.socket),
-                port=shard.primary.port,
-                user=USER,
-                database=DATABASE,
-                min_size=self._pool_size,
-                max_size=self._pool_size,
-                reset=_skip_reset,
+                **shard.primary.address, min_size=self._pool_size, max_size=self._pool_size, reset=_skip_reset
             )
 
     async def disconnect(self) -> None:
@@ -362,15 +342,11 @@ class PostgresClient(EngineClient):
             )
             errors = [result for result in results if isinstance(result, BaseException)]
             decision = "ROLLBACK" if errors else "COMMIT"
-            prepared_clusters = [
-                cluster
-                for cluster, result in zip(parts, results, strict=True)
-                if not isinstance(result, BaseException)
-            ]
             await asyncio.gather(
                 *(
                     connections[cluster].execute(f"{decision} PREPARED '{transaction_id}'")
-                    for cluster in prepared_clusters
+                    for cluster, result in zip(parts, results, strict=True)
+                    if not isinstance(result, BaseException)
                 )
             )
             if errors:
