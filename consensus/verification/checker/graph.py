@@ -41,17 +41,14 @@ class Graph[Item: Timed]:
         self._helper_reasons: list[str] = []
 
     def node(self, operation: Item) -> int:
-        """The node of an operation."""
         return self._node_by_operation_id[id(operation)]
 
     def add_helper_node(self, why: str) -> int:
-        """Add a helper node with the reason ``why``, and return the new node."""
         self._successors.append([])
         self._helper_reasons.append(why)
         return len(self._successors) - 1
 
     def edge(self, before: int, after: int) -> None:
-        """Add an edge from the node ``before`` to the node ``after``."""
         self._successors[before].append(after)
 
     def add_real_time_edges(self) -> None:

@@ -34,6 +34,9 @@ A client may try to use the next id before it is opened.
 """
 _DESCRIBED_ACCOUNTS_MAX: Final = 8
 
+type EventType = Literal["invoke", "ok", "fail", "info"]
+type Op = Literal["transfer", "read", "audit", "backup", "open", "genesis"]
+
 
 class HistoryError(Exception):
     """A file is not a valid history. The message begins with the line number."""
@@ -79,8 +82,8 @@ class Event(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     """
 
     process: str
-    type: Literal["invoke", "ok", "fail", "info"]
-    op: Literal["transfer", "read", "audit", "backup", "open", "genesis"]
+    type: EventType
+    op: Op
     id: str
     t_ns: int
     legs: list[tuple[int, int]] = []
@@ -162,7 +165,6 @@ def parse(lines: Iterable[bytes | str]) -> History:
 
 
 def write(path: Path, events: Iterable[Event]) -> None:
-    """Write one line per event."""
     encoder = msgspec.json.Encoder()
     with path.open("wb") as file:
         file.writelines(encoder.encode(event) + b"\n" for event in events)

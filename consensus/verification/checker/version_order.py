@@ -141,7 +141,6 @@ class Chain:
 
 
 def chains_of(history: History, accounts: Iterable[int]) -> dict[int, Chain]:
-    """Build the chain of each account."""
     initial = history.beginnings()  # each account's state at the start of the history
     chains = {
         account: Chain(account, initial[account].version, initial[account].balance) for account in accounts

@@ -161,15 +161,9 @@ class Injector:
         """Cut the node off in one or both directions, or make its links slow or lossy in both."""
         variant = self._random.choice(PARTITION_VARIANTS)
         fault = LinkFault(cut=True) if variant in CUT_DESCRIPTIONS else LinkFault.usual(variant)
-        affects_outgoing, affects_incoming = variant != "in", variant != "out"
-        links: list[tuple[NodeId, NodeId]] = []
-        for peer in self._bank.topology.nodes:
-            if peer == node:
-                continue
-            if affects_outgoing:
-                links.append((node, peer))
-            if affects_incoming:
-                links.append((peer, node))
+        peers = [peer for peer in self._bank.topology.nodes if peer != node]
+        links = [(node, peer) for peer in peers if variant != "in"]
+        links += [(peer, node) for peer in peers if variant != "out"]
         for source, target in links:
             await self._try_call(source, "link", to=target, **fault.arguments())
 

@@ -3,7 +3,6 @@
 The namespace keeps the packet filter from affecting other programs on the machine.
 """
 
-import ctypes
 import errno
 import os
 import shutil
@@ -13,8 +12,6 @@ from collections.abc import Collection
 from pathlib import Path
 from typing import Final
 
-_CLONE_NEWUSER: Final = 0x10000000
-_CLONE_NEWNET: Final = 0x40000000
 _DROP_ALL_PROGRAM: Final = "1,6 0 0 2"
 """A classic BPF program (bpf(4)) that drops every packet by returning TC_ACT_SHOT.
 
@@ -109,17 +106,14 @@ def _unshare() -> None:
     new network.
     """
     user_id, group_id = os.geteuid(), os.getegid()
-    flags = _CLONE_NEWNET if user_id == 0 else _CLONE_NEWNET | _CLONE_NEWUSER
-    libc = ctypes.CDLL(None, use_errno=True)
-    if libc.unshare(flags) != 0:
-        error_number = ctypes.get_errno()
-        reason = (
-            "this process has threads already" if error_number == errno.EINVAL else os.strerror(error_number)
-        )
+    try:
+        os.unshare(os.CLONE_NEWNET if user_id == 0 else os.CLONE_NEWNET | os.CLONE_NEWUSER)
+    except OSError as error:
+        reason = "this process has threads already" if error.errno == errno.EINVAL else error.strerror
         raise NetworkError(
             f"{_ERROR_PREFIX}: no network namespace for this user ({reason}); run it as root, "
             f"in a container with --cap-add=SYS_ADMIN --cap-add=NET_ADMIN, {_FALLBACK_ADVICE}"
-        )
+        ) from error
     if user_id != 0:
         # Map the user and the group to root. The kernel accepts the group map only once setgroups is denied.
         Path("/proc/self/setgroups").write_text("deny", encoding="ascii")

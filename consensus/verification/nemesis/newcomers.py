@@ -47,11 +47,8 @@ class Newcomers:
     async def _use(self, stop: asyncio.Event) -> None:
         recorder, random = self._recorder, self._random
         while not stop.is_set():
-            funder, newcomer, amount = (
-                random.choice(self._funders),
-                random.choice(self._newest()),
-                random.randint(1, 9),
-            )
+            funder, newcomer = random.choice(self._funders), random.choice(self._newest())
+            amount = random.randint(1, 9)
             match random.randrange(4):
                 case 0:
                     await recorder.transfer(funder, newcomer, amount)

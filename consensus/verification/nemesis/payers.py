@@ -321,6 +321,5 @@ class Payer:
         self.unfinished.append(f"{', '.join(request.payment_ids)}: {reason}")
 
 
-def _payment_results(request: Request, answer: Answer) -> Iterator[Any]:
-    results = answer.body["results"] if request.is_batch else [answer.body]
-    yield from results
+def _payment_results(request: Request, answer: Answer) -> Any:
+    return answer.body["results"] if request.is_batch else [answer.body]

@@ -29,10 +29,12 @@ from consensus.verification.checker.history import (
     AccountState,
     BulkTransfer,
     Event,
+    EventType,
+    Op,
     Position,
 )
 
-EVENT_TYPE_BY_OUTCOME: Final[dict[str, Literal["ok", "fail", "info"]]] = {
+EVENT_TYPE_BY_OUTCOME: Final[dict[str, EventType]] = {
     COMMITTED: "ok",
     ABORTED: "fail",
     REFUSED: "fail",
@@ -59,19 +61,14 @@ class Recorder:
         initial_states = {
             account: AccountState(version=0, balance=balance) for account, balance in genesis.items()
         }
-        self.events = [
-            Event(
-                process="bank",
-                type="ok",
-                op=GENESIS,
-                id=GENESIS,
-                t_ns=time.monotonic_ns(),
-                accounts=initial_states,
-            )
-        ]
+        self.events = [Event("bank", "ok", GENESIS, GENESIS, time.monotonic_ns(), accounts=initial_states)]
         self.operation_count = 0
         """Number of transfers and reads that were sent."""
         self._client = client
+
+    def record(self, event_type: EventType, op: Op, name: str, **fields: Any) -> None:
+        """Add an event of the operation ``name``, which is also its process, at the present time."""
+        self.events.append(Event(name, event_type, op, name, time.monotonic_ns(), **fields))
 
     async def transfer(self, sender: AccountId, receiver: AccountId, amount: int) -> TxResult:
         tx_id = self._client.new_tx_id()
@@ -88,16 +85,13 @@ class Recorder:
         """Open ``count`` accounts, and record that. If the outcome is unknown, one resolve asks for it."""
         self.operation_count += 1
         name = f"open-{self.operation_count}"
-        self.events.append(Event(name, "invoke", OPEN, name, time.monotonic_ns(), count=count))
+        self.record("invoke", OPEN, name, count=count)
         result = await client.open_accounts(count)
         if result.outcome == UNKNOWN:
             result = await client.resolve(result.id)
-        accounts, event_type = (
-            dict.fromkeys(result.opened, AccountState(0, 0)),
-            EVENT_TYPE_BY_OUTCOME[result.outcome],
-        )
-        self.events.append(
-            Event(name, event_type, OPEN, name, time.monotonic_ns(), accounts=accounts, reason=result.reason)
+        accounts = dict.fromkeys(result.opened, AccountState(0, 0))
+        self.record(
+            EVENT_TYPE_BY_OUTCOME[result.outcome], OPEN, name, accounts=accounts, reason=result.reason
         )
 
     async def transfer_many(self, senders: list[int], receivers: list[int], amounts: list[int]) -> BulkResult:
@@ -126,14 +120,10 @@ class Recorder:
             if transfers:
                 self._record_bulk(run, begin_ns, transfers)
         for row in (row for row, status in enumerate(result.statuses) if status == UNKNOWN_ACCOUNT):
-            name, legs = (
-                f"bulk-{begin_ns}-{row}",
-                [(senders[row], -amounts[row]), (receivers[row], amounts[row])],
-            )
-            self.events += [
-                Event(name, "invoke", TRANSFER, name, begin_ns, legs=legs),
-                Event(name, "fail", TRANSFER, name, time.monotonic_ns(), reason=UNKNOWN_ACCOUNT),
-            ]
+            name = f"bulk-{begin_ns}-{row}"
+            legs = [(senders[row], -amounts[row]), (receivers[row], amounts[row])]
+            self.events.append(Event(name, "invoke", TRANSFER, name, begin_ns, legs=legs))
+            self.record("fail", TRANSFER, name, reason=UNKNOWN_ACCOUNT)
         return result
 
     def _record_bulk(self, run: Run, begin_ns: int, transfers: list[BulkTransfer]) -> None:
@@ -147,35 +137,21 @@ class Recorder:
         accounts, values = run.changed_accounts(), result.stored.states
         states = {account: AccountState(*values[2 * i : 2 * i + 2]) for i, account in enumerate(accounts)}
         name, legs = str(result.id), list(changes.items())
-        self.events += [
-            Event(name, "invoke", TRANSFER, name, begin_ns, legs=legs, transfers=transfers),
-            Event(name, "ok" if committed else "fail", TRANSFER, name, time.monotonic_ns(), accounts=states),
-        ]
+        self.events.append(Event(name, "invoke", TRANSFER, name, begin_ns, legs=legs, transfers=transfers))
+        self.record("ok" if committed else "fail", TRANSFER, name, accounts=states)
 
     async def read(self, accounts: Sequence[AccountId]) -> bool:
         """Read accounts of one cluster linearizably; returns whether the read was answered."""
         self.operation_count += 1
-        operation_id = f"read-{self.operation_count}"
-        asked = [(account, 0) for account in accounts]
-        self.events.append(Event(operation_id, "invoke", READ, operation_id, time.monotonic_ns(), legs=asked))
+        name = f"read-{self.operation_count}"
+        self.record("invoke", READ, name, legs=[(account, 0) for account in accounts])
         result = await self._client.read(accounts)
-        is_answered = result.outcome == "ok"
-        account_states = (
-            {account: AccountState(*value) for account, value in result.values.items()} if is_answered else {}
-        )
-        event_type: Literal["ok", "fail"] = "ok" if is_answered else "fail"
-        self.events.append(
-            Event(
-                operation_id,
-                event_type,
-                READ,
-                operation_id,
-                time.monotonic_ns(),
-                accounts=account_states,
-                reason=result.reason,
-            )
-        )
-        return is_answered
+        if result.outcome != "ok":
+            self.record("fail", READ, name, reason=result.reason)
+            return False
+        states = {account: AccountState(*value) for account, value in result.values.items()}
+        self.record("ok", READ, name, accounts=states, reason=result.reason)
+        return True
 
     # --- transfers of any client -------------------------------------------------------
 
@@ -184,9 +160,7 @@ class Recorder:
     ) -> None:
         """Record a transfer before it is sent. ``legs`` are its (account, change of balance) pairs."""
         self.operation_count += 1
-        self.events.append(
-            Event(operation_id, "invoke", TRANSFER, operation_id, time.monotonic_ns(), legs=legs, via=via)
-        )
+        self.record("invoke", TRANSFER, operation_id, legs=legs, via=via)
 
     def record_transfer_answer(self, operation_id: str, body: Mapping[str, Any]) -> None:
         """Record the answer to a transfer.
@@ -208,15 +182,8 @@ class Recorder:
         positions = [
             Position(position["cluster"], position["slot"], position["index"])
             for position in body["positions"][:1]
+            if event_type != "info"
         ]
-        event = Event(
-            operation_id,
-            event_type,
-            TRANSFER,
-            operation_id,
-            time.monotonic_ns(),
-            positions=positions if event_type != "info" else [],
-            accounts=account_states,
-            reason=reason,
+        self.record(
+            event_type, TRANSFER, operation_id, positions=positions, accounts=account_states, reason=reason
         )
-        self.events.append(event)

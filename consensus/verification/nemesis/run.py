@@ -28,7 +28,7 @@ from consensus.protocol.types import AccountId, NodeId
 from consensus.supervisor.consistent_cut import CutError, take_cut
 from consensus.supervisor.launcher import LocalBank
 from consensus.verification.checker.backups import TORN
-from consensus.verification.checker.history import AccountState, Event
+from consensus.verification.checker.history import AccountState
 from consensus.verification.checker.verdict import Anomaly
 from consensus.verification.nemesis.faults import BACKUP, RESTORE, SITE_KINDS
 from consensus.verification.nemesis.newcomers import Newcomers
@@ -42,12 +42,8 @@ from consensus.verification.nemesis.payers import (
 )
 from consensus.verification.nemesis.recorder import Recorder
 from consensus.verification.nemesis.restores import Books, Entry, SavedBackup, in_bulk, over_rest
-from consensus.verification.nemesis.schedule import (
-    Schedule,
-)
+from consensus.verification.nemesis.schedule import Schedule
 from consensus.verification.nemesis.site import SiteProcess
-
-# The names other than `break_bank` are re-exported from the `outcome` and `schedule` modules.
 
 READ_SHARE: Final = 0.3
 """Share of the load's operations that are reads."""
@@ -319,19 +315,15 @@ class _Run:
         """
         topology = self._bank.topology
         audit_id = f"audit-{len(recorder.events)}"
-        recorder.events.append(Event(audit_id, "invoke", "audit", audit_id, time.monotonic_ns()))
+        recorder.record("invoke", "audit", audit_id)
         try:
             snapshot = await take_cut(
                 topology, admin.ask_one, lambda cluster: cluster.members, accounts=False
             )
         except CutError as error:
-            recorder.events.append(
-                Event(audit_id, "fail", "audit", audit_id, time.monotonic_ns(), reason=str(error))
-            )
+            recorder.record("fail", "audit", audit_id, reason=str(error))
             return None
-        recorder.events.append(
-            Event(audit_id, "ok", "audit", audit_id, time.monotonic_ns(), total=snapshot.total)
-        )
+        recorder.record("ok", "audit", audit_id, total=snapshot.total)
         return snapshot.total == topology.accounts * topology.initial_balance
 
     # --- backups -----------------------------------------------------------------------
@@ -342,18 +334,16 @@ class _Run:
             await asyncio.sleep(BACKUP_INTERVAL_S)
             path = folder / f"{len(self._backups) % BACKUPS_KEPT}.zip"
             name, begin_s = f"backup-{len(recorder.events)}", time.monotonic()
-            recorder.events.append(Event(name, "invoke", "backup", name, time.monotonic_ns()))
+            recorder.record("invoke", "backup", name)
             try:
                 await backup.save(admin, path, report=lambda text: None, history=False)
             except (BackupError, CutError, OperatorError, TimeoutError, ConnectionError) as error:
                 reason = TORN if isinstance(error, backup_file.TornError) else str(error)
-                recorder.events.append(
-                    Event(name, "fail", "backup", name, time.monotonic_ns(), reason=reason)
-                )
+                recorder.record("fail", "backup", name, reason=reason)
                 continue
             rows = backup_file.read(path).accounts()
             accounts = {account: AccountState(version, balance) for account, balance, version in rows}
-            recorder.events.append(Event(name, "ok", "backup", name, time.monotonic_ns(), accounts=accounts))
+            recorder.record("ok", "backup", name, accounts=accounts)
             self._saved[path] = SavedBackup(path, begin_s)
             what = "a backup is taken"
             self._backups.append(Period(BACKUP, what, EVERYWHERE, 0, False, begin_s, time.monotonic()))

@@ -30,7 +30,6 @@ from consensus.verification.nemesis.faults import (
     NODE_KINDS,
     REJOIN_TIMEOUT_S,
     SITE_KINDS,
-    Injected,
     Injector,
 )
 from consensus.verification.nemesis.outcome import EVERYWHERE, Outage, Period, Probe
@@ -172,16 +171,13 @@ class Schedule:
         await self._injector.wait_until_rejoined(node)
         if waits_for_commit:
             await self._wait_for_commits([cluster.id], undone_s)
-        self._record_end(injected, cluster.id, is_leader, begin_s, undone_s)
-
-    def _record_end(
-        self, injected: Injected, cluster_id: int, is_leader: bool, begin_s: float, undone_s: float = 0.0
-    ) -> None:
-        kind, description, node = injected.kind, injected.what, injected.node
-        self._on_fault(kind, description, node, "end")
-        self.faults.append(
-            Period(kind, description, cluster_id, node, is_leader, begin_s, time.monotonic(), undone_s)
+        self._record_end(
+            Period(kind, injected.what, cluster.id, node, is_leader, begin_s, time.monotonic(), undone_s)
         )
+
+    def _record_end(self, fault: Period) -> None:
+        self._on_fault(fault.kind, fault.what, fault.node, "end")
+        self.faults.append(fault)
 
     # --- the site ----------------------------------------------------------------------
 
@@ -203,7 +199,9 @@ class Schedule:
             await self._sleep_unless_stopped(span_s)
             await injected.undo()
             await site.wait_until_healthy()
-            self._record_end(injected, EVERYWHERE, is_leader=False, begin_s=begin_s)
+            self._record_end(
+                Period(kind, injected.what, EVERYWHERE, _NO_NODE, False, begin_s, time.monotonic())
+            )
 
     # --- the network -------------------------------------------------------------------
 
@@ -250,8 +248,9 @@ class Schedule:
         for cluster in affected_clusters:
             for member in cluster.members:
                 await self._injector.wait_until_rejoined(member)
-        injected = Injected(NETWORK, description, node, undo=_undo_nothing)
-        self._record_end(injected, cluster_id, is_leader=False, begin_s=begin_s, undone_s=end_s)
+        self._record_end(
+            Period(NETWORK, description, cluster_id, node, False, begin_s, time.monotonic(), end_s)
+        )
 
     async def _wait_for_commits(self, clusters: list[int], since_s: float) -> None:
         """Wait until each cluster has a commit after ``since_s``, for at most ``REJOIN_TIMEOUT_S``.
@@ -263,7 +262,3 @@ class Schedule:
             if time.monotonic() > deadline_s:
                 return
             await asyncio.sleep(0.02)
-
-
-async def _undo_nothing() -> None:
-    """Do nothing: the network is already restored."""
