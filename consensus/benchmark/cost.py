@@ -11,6 +11,7 @@ import pstats
 import random
 import sys
 from collections import defaultdict
+from contextlib import nullcontext
 from time import process_time_ns
 from typing import Final
 
@@ -66,7 +67,6 @@ class Bench:
         self.topology = topology
         self.now_us = 1_000_000
         self.committed = 0
-        self.refused = 0
         self.messages = 0
         self.message_bytes = 0
         self.journal_bytes = 0
@@ -112,23 +112,20 @@ class Bench:
 
     def cost(self, transfers: int) -> Cost:
         """Measure the cost of ``transfers`` transfers; call :meth:`run` first, as a warm-up."""
-        spent_ns_before, slots_before = dict(self.spent_ns), self._applied_slots()
-        committed_before, messages_before = self.committed, self.messages
-        message_bytes_before, journal_bytes_before = self.message_bytes, self.journal_bytes
+        self.committed = self.messages = self.message_bytes = self.journal_bytes = 0
+        self.spent_ns.clear()
+        slots_before = self._applied_slots()
         self.run(transfers)
-        committed = self.committed - committed_before
-        leaders = {session.leader for session in self._sessions.values()}
-        cpu_us_by_node = {
-            node: (self.spent_ns[node] - spent_ns_before.get(node, 0)) / 1_000 for node in self._replicas
-        }
+        committed = self.committed
+        leaders_ns = sum(self.spent_ns[session.leader] for session in self._sessions.values())
         return Cost(
             cross_pct=100 * self._cross_share,
             clients=self._clients,
-            leaders_us=sum(us for node, us in cpu_us_by_node.items() if node in leaders) / committed,
-            followers_us=sum(us for node, us in cpu_us_by_node.items() if node not in leaders) / committed,
-            messages=(self.messages - messages_before) / committed,
-            message_bytes=(self.message_bytes - message_bytes_before) / committed,
-            journal_bytes=(self.journal_bytes - journal_bytes_before) / committed,
+            leaders_us=leaders_ns / 1_000 / committed,
+            followers_us=(sum(self.spent_ns.values()) - leaders_ns) / 1_000 / committed,
+            messages=self.messages / committed,
+            message_bytes=self.message_bytes / committed,
+            journal_bytes=self.journal_bytes / committed,
             slots=(self._applied_slots() - slots_before) / committed,
             committed=committed,
         )
@@ -207,8 +204,6 @@ class Bench:
             if isinstance(message, Replies):
                 # Status 0 means committed.
                 self.committed += sum(not outcome.status for outcome in message.outcomes)
-            else:
-                self.refused += len(message.numbers)
 
     def _submit(self) -> None:
         if not all(session.is_open for session in self._sessions.values()):
@@ -252,12 +247,8 @@ def main(argv: list[str] | None = None) -> int:
     for cross_pct in options.cross_shard:
         bench = Bench(generate(balance=100_000), options.clients, cross_pct)
         bench.run(options.transfers // 10)  # warm-up
-        profile = cProfile.Profile() if options.profile else None
-        if profile is not None:
-            profile.enable()
-        cost = bench.cost(options.transfers)
-        if profile is not None:
-            profile.disable()
+        with cProfile.Profile() if options.profile else nullcontext() as profile:
+            cost = bench.cost(options.transfers)
         total_us = cost.leaders_us + cost.followers_us
         write(
             f"{cost.cross_pct:4.0f} %  {cost.clients:7}  {cost.leaders_us:10.1f}  {cost.followers_us:12.1f}"

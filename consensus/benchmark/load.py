@@ -154,7 +154,7 @@ class Feed:
             was_empty = backlog.next is None
             backlog.add(due)
             if was_empty:
-                stream.resume()
+                stream.start_due_operations()
 
     def _on_transfer_started(self) -> None:
         self._waiting_count -= 1
@@ -200,8 +200,6 @@ class Load:
         if replay is not None and not options.bulk:
             scheduled_transfers = replay.dues(share.number, share.of, options.speed)
             self._feed = Feed(scheduled_transfers, self._streams, Directory(topology))
-        elif options.rate and replay is None:
-            self._schedule_arrivals()
 
     # --- called by streams (their Run protocol) -------------------------------------------------
 
@@ -238,10 +236,8 @@ class Load:
 
     async def measure(self, begin_s: float) -> Window:
         """Warm up from ``begin_s`` on the monotonic clock, measure, and wait for the last answer."""
-        window, error = (
-            asyncio.ensure_future(self._measure(begin_s)),
-            asyncio.ensure_future(self._errors.get()),
-        )
+        window = asyncio.create_task(self._measure(begin_s))
+        error = asyncio.create_task(self._errors.get())
         try:
             await asyncio.wait((window, error), return_when=asyncio.FIRST_COMPLETED)
             if error.done():
@@ -353,6 +349,9 @@ class Load:
                 if options.bulk
                 else (population.client_factory(cluster, seed), None)
             )
+            if options.rate and replay is None:
+                rate = options.rate / (options.bulk or 1) * stream_client_count / options.clients
+                pace = FixedRate(rate, options.arrivals, f"{options.seed}/{stream_number}")
             streams.append(
                 Stream(
                     self._create_connection(f"bench-{stream_number + 1}", stream_client_count),
@@ -382,13 +381,6 @@ class Load:
             schedule, source = bulk_load.replayed(blocks, options.speed)
             pace = Pace(schedule)
         return lambda stream: bulk_load.BulkClient(stream, source, self._errors.put_nowait), pace
-
-    def _schedule_arrivals(self) -> None:
-        options = self.options
-        for i, stream in enumerate(self._streams):
-            rate = options.rate / (options.bulk or 1) * len(stream.clients) / options.clients
-            stream_number = i * self.share.of + self.share.number
-            stream.pace = FixedRate(rate, options.arrivals, f"{options.seed}/{stream_number}")
 
     def _open_replay(self) -> Transfers | None:
         path = self.options.replay

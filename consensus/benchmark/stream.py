@@ -109,11 +109,7 @@ class Stream:
             self._idle_clients = list(self.clients)
             for client in self.clients:
                 client.is_counted = False
-            self._start_due_operations()
-
-    def resume(self) -> None:
-        """Resume the stream after operations were added to its empty schedule."""
-        self._start_due_operations()
+            self.start_due_operations()
 
     def drop_backlog(self, now_s: float) -> int:
         """In a fixed-rate load, drop the operations that are overdue and have not begun. Returns how many."""
@@ -153,9 +149,9 @@ class Stream:
             client.next(now_s)
         else:
             self._idle_clients.append(client)
-            self._start_due_operations()
+            self.start_due_operations()
 
-    def _start_due_operations(self) -> None:
+    def start_due_operations(self) -> None:
         assert self.pace is not None
         while self._idle_clients and not self.run.stopping and (due := self.pace.next) is not None:
             wait_s = self._started_s + due.at_s - time.monotonic()
@@ -174,7 +170,7 @@ class Stream:
 
     def _on_timer(self) -> None:
         self._timer = None
-        self._start_due_operations()
+        self.start_due_operations()
 
 
 class Client:

@@ -44,7 +44,5 @@ WORKLOADS: Final = {
     "ycsb-b": _ycsb_workload("ycsb-b", "95 % of them read a balance, 5 % change one."),
     "ycsb-c": _ycsb_workload("ycsb-c", "All of them read a balance."),
     "ycsb-f": _ycsb_workload("ycsb-f", "Half of them read a balance, half read one and then change it."),
-    ycsb.CONFIGURABLE_WORKLOAD: _ycsb_workload(
-        ycsb.CONFIGURABLE_WORKLOAD, ""
-    ),  # its shares come from the options
+    ycsb.CONFIGURABLE_WORKLOAD: _ycsb_workload(ycsb.CONFIGURABLE_WORKLOAD, ""),
 }

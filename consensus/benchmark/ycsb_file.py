@@ -79,7 +79,12 @@ class PropertyFile(NamedTuple):
 
 
 def read_property_file(path: str) -> PropertyFile:
-    workload = _read_file(path)
+    try:
+        workload = parse_workload(read_text(Path(path), FILE_CHARS_MAX).text)
+    except NoTextError as error:
+        raise LoadError(f"workload: {path} {error}") from error
+    except LoadError as error:
+        raise LoadError(f"workload: {path}: {error}") from error
     if workload.impossible:
         raise LoadError(f"workload: {path}: {unsupported_message(workload)}")
     return workload
@@ -87,15 +92,6 @@ def read_property_file(path: str) -> PropertyFile:
 
 def unsupported_message(found: PropertyFile) -> str:
     return f"{'; '.join(found.impossible)}; change that to run the rest"
-
-
-def _read_file(path: str) -> PropertyFile:
-    try:
-        return parse_workload(read_text(Path(path), FILE_CHARS_MAX).text)
-    except NoTextError as error:
-        raise LoadError(f"workload: {path} {error}") from error
-    except LoadError as error:
-        raise LoadError(f"workload: {path}: {error}") from error
 
 
 def is_workload(text: str) -> bool:

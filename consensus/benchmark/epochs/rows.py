@@ -14,6 +14,7 @@ from consensus.benchmark.replay.trace import ParseOptions, Progress, Trace, prep
 from consensus.benchmark.replay.transfers import RECORD
 from consensus.protocol.types import ACCOUNTS_MAX
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
+from consensus.wording import counted
 
 SPARE: Final = 3
 """The most spare accounts that a replay's private bank gets for each account that the file names.
@@ -68,7 +69,7 @@ def read(
         trace = prepare(path, folder, reading, 0, on_progress, numbering, SPARE)
         records = np.fromfile(trace.path, RECORD)
     if trace.transfers < epochs:
-        transfers = f"{trace.transfers:,} transfer{'s' * (trace.transfers != 1)}"
+        transfers = counted(trace.transfers, "transfer")
         raise LoadError(f"epochs: the file has only {transfers}, too few for {epochs:,}")
     numbers = np.column_stack((records["payer"], records["payee"]))
     distinct, first_places = np.unique(numbers, return_index=True)

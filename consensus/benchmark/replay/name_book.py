@@ -70,10 +70,8 @@ class NameBook:
         return {account: name for name, account in self.accounts.items()}
 
     def require_room(self, names: Sequence[str], bank_accounts: int) -> None:
-        new_count, spare = (
-            sum(name not in self.accounts for name in names),
-            bank_accounts - len(self.accounts),
-        )
+        new_count = sum(name not in self.accounts for name in names)
+        spare = bank_accounts - len(self.accounts)
         if new_count > spare:
             raise LoadError(
                 f"replay: the trace has {new_count:,} new names, the bank {spare:,} accounts without one; "

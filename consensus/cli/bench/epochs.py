@@ -1,6 +1,7 @@
 """``manage.py bench --replay FILE --epochs N``: sets up the bank for the replay, and reports on it."""
 
 import asyncio
+from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +19,7 @@ from consensus.protocol.topology import Topology
 from consensus.protocol.types import BALANCE_MAX
 from consensus.redistribution.partitioner import K_MAX
 from consensus.supervisor.temporary_bank import private_bank, sizes_of, to_stderr, topology_of
+from consensus.wording import counted
 
 
 async def measure(
@@ -49,27 +51,20 @@ async def measure(
         result = await run.dry_run(
             trace_rows, terms, clusters, accounts, on_epoch, with_baselines=with_baselines
         )
-    elif existing_bank:
-        topology, secret = existing_bank
-        await bench_replay.refuse_own_history(trace, topology, secret)
-        bench_replay.warn_of_balances(trace, topology)
-        sizes = sizes_of(topology)
-        result = await run.run_on_bank(
-            trace_rows,
-            terms,
-            topology,
-            secret,
-            Path(options["bank"]),
-            bench,
-            on_epoch,
-            with_baselines=with_baselines,
-        )
     else:
-        bench_replay.warn_of_raised_balance(options, sizes["balance"])
-        topology = topology_of(**sizes)
-        async with private_bank(topology) as bank:
+        async with AsyncExitStack() as stack:
+            if existing_bank:
+                topology, secret = existing_bank
+                await bench_replay.refuse_own_history(trace, topology, secret)
+                bench_replay.warn_of_balances(trace, topology)
+                sizes = sizes_of(topology)
+            else:
+                bench_replay.warn_of_raised_balance(options, sizes["balance"])
+                topology = topology_of(**sizes)
+                secret = (await stack.enter_async_context(private_bank(topology))).secret
+            folder = Path(options["bank"]) if existing_bank else None
             result = await run.run_on_bank(
-                trace_rows, terms, topology, bank.secret, None, bench, on_epoch, with_baselines=with_baselines
+                trace_rows, terms, topology, secret, folder, bench, on_epoch, with_baselines=with_baselines
             )
     result["notes"] += trace.remarks
     if unused := [name for name in UNUSED if options[name] is not None]:
@@ -103,8 +98,7 @@ def _describe(trace: Trace, trace_rows: rows.Rows) -> list[str]:
         f"{names[payer]:.20} to {names[payee]:.20}: {amount}"
         for (payer, payee), (_, _, amount) in zip(trace_rows.pairs, trace.first, strict=False)
     )
-    length = trace.transfers // epochs
-    division = f"{epochs:,} epoch{'s' * (epochs != 1)} of {length:,} transfer{'s' * (length != 1)}"
+    division = f"{counted(epochs, 'epoch')} of {counted(trace.transfers // epochs, 'transfer')}"
     return [
         *bench_replay.describe_reading(trace),
         f"  first: {first}",

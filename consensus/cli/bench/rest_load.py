@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from consensus.benchmark.generator import Accounts, Generator, Mix
 from consensus.benchmark.http import Connection, Site
 from consensus.benchmark.metrics import Latencies
 from consensus.cli.bench.harness import Figure, Group
@@ -35,23 +36,13 @@ class LoadResult(NamedTuple):
 class TransferGenerator:
     def __init__(self, topology: Topology, seed: int, cross_share: float = CROSS_SHARE) -> None:
         self._rng = random.Random(seed)
-        self._cross_share = cross_share
-        self._account_ranges = [
-            (cluster.first_account, cluster.last_account) for cluster in topology.first_clusters
-        ]
+        mix = Mix(cross_pct=100 * cross_share if len(topology.first_clusters) > 1 else 0.0)
+        accounts = Accounts(topology, mix, seed)
+        self._generators = [Generator(accounts, cluster.id, mix, str(seed)) for cluster in accounts.clusters]
 
     def next(self) -> dict[str, int]:
-        rng = self._rng
-        cluster_count = len(self._account_ranges)
-        sender_cluster = rng.randrange(cluster_count)
-        receiver_cluster = sender_cluster
-        if cluster_count > 1 and rng.random() < self._cross_share:
-            receiver_cluster = (sender_cluster + rng.randrange(1, cluster_count)) % cluster_count
-        sender = rng.randint(*self._account_ranges[sender_cluster])
-        receiver = rng.randint(*self._account_ranges[receiver_cluster])
-        if sender == receiver:
-            return self.next()
-        return {"sender": sender, "receiver": receiver, "amount": rng.randint(1, 10)}
+        sender, _, receiver, amount = self._rng.choice(self._generators).legs()
+        return {"sender": sender, "receiver": receiver, "amount": amount}
 
 
 async def closed_loop(
