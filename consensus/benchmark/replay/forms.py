@@ -92,7 +92,11 @@ class OwnFormatParser:
     ``taken_rows`` has the indexes of the rows in the latest block that became transfers.
     """
 
+    # This format has no names, and no row is skipped or reversed.
+    accounts, names, reversed = None, (), 0
+
     def __init__(self, table: Table, numbers: Numbers) -> None:
+        self.left_out = SkippedRows()
         self._table = table
         self._columns = table.columns
         self._number_parser = numbers

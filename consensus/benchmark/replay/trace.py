@@ -26,11 +26,9 @@ from consensus.benchmark.replay.forms import (
     ZERO,
     ForeignFormatParser,
     OwnFormatParser,
-    SkippedRows,
     is_own_format,
 )
 from consensus.benchmark.replay.further import Tally, narrow, where_of
-from consensus.benchmark.replay.names import Accounts
 from consensus.benchmark.replay.table import (
     NO_COLUMN,
     Table,
@@ -238,7 +236,7 @@ def prepare(
 
 
 def _no_transfers_error(path: str, plan: _Plan) -> LoadError:
-    left_out = plan.left_out
+    left_out = plan.parser.left_out
     if plan.where and not left_out.rows:
         return plan.table.error(plan.where.no_row(plan.table.names, path))
     cause = f": {left_out.first}" if left_out.rows else f"; 1 to {due.REPLAY_ROWS_MAX} can be replayed"
@@ -278,11 +276,6 @@ class _Plan(NamedTuple):
     may_be_amounts: bool = False
 
     @property
-    def accounts(self) -> Accounts | None:
-        """The accounts found so far; None for the project's own format, which has no names."""
-        return self.parser.accounts if isinstance(self.parser, ForeignFormatParser) else None
-
-    @property
     def steps_s(self) -> tuple[float, ...]:
         """The possible resolutions of the file's times, such as an hour or a day.
 
@@ -292,14 +285,6 @@ class _Plan(NamedTuple):
             return ()
         unit_s = times.SECONDS_PER_UNIT.get(self.time_format, 0.0)
         return (unit_s,) if unit_s > 1 else STEPS_S
-
-    @property
-    def names(self) -> Iterable[str]:
-        return self.parser.names if isinstance(self.parser, ForeignFormatParser) else ()
-
-    @property
-    def left_out(self) -> SkippedRows:
-        return self.parser.left_out if isinstance(self.parser, ForeignFormatParser) else SkippedRows()
 
 
 def _make_plan(path: str, table: Table, lines: Sequence[str], reading: ParseOptions) -> _Plan:
@@ -428,14 +413,16 @@ def _finish_trace(
     numbering: Numbering | None,
     spare: int,
 ) -> Trace:
-    trace_accounts, table, left_out = plan.accounts, plan.table, plan.left_out
+    trace_accounts, table, left_out = plan.parser.accounts, plan.table, plan.parser.left_out
     # trace_accounts is None for the project's own format, whose rows already hold account numbers. In other
     # formats, accounts keep their names if all are valid account numbers, and are renumbered otherwise.
     account_numbers = None if trace_accounts is None else trace_accounts.numbers(bank_account_count)
     is_renumbered = trace_accounts is not None and account_numbers is None
     if trace_accounts is not None and account_numbers is None:
         account_numbers = (
-            np.array(numbering(list(plan.names))) if numbering else np.arange(1, trace_accounts.count + 1)
+            np.array(numbering(list(plan.parser.names)))
+            if numbering
+            else np.arange(1, trace_accounts.count + 1)
         )
     highest_account = writer.highest if account_numbers is None else int(account_numbers.max())
     # In the project's own format, integer amounts are already in the bank's units and are never scaled.
@@ -452,7 +439,7 @@ def _finish_trace(
     def name_of(account: int) -> str:
         if account_numbers is None:
             return str(account)
-        return next(itertools.islice(plan.names, int((account_numbers == account).argmax()), None))
+        return next(itertools.islice(plan.parser.names, int((account_numbers == account).argmax()), None))
 
     return Trace(
         path=str(sorted_path),
@@ -472,12 +459,12 @@ def _finish_trace(
         length_s=summary.length_s,
         first=[(payer, payee, amount) for payer, _, payee, amount in preview_legs],
         first_named=[(name_of(payer), name_of(payee), amount) for payer, _, payee, amount in preview_legs],
-        renumbering=_renumbering(plan.names, bank_account_count) if is_renumbered else "",
+        renumbering=_renumbering(plan.parser.names, bank_account_count) if is_renumbered else "",
         left_out_for=left_out.by_reason,
         clock="" if table.clock is None else table.names[table.clock],
-        reversed=plan.parser.reversed if isinstance(plan.parser, ForeignFormatParser) else 0,
+        reversed=plan.parser.reversed,
         lowest=writer.lowest if account_numbers is None else int(account_numbers.min()),
-        busiest_payer=next(itertools.islice(plan.names, busiest_payer, None), str(busiest_payer)),
+        busiest_payer=next(itertools.islice(plan.parser.names, busiest_payer, None), str(busiest_payer)),
         busiest_payments=busiest_payments,
         remarks=plan.tally.remarks(),
         first_row=plan.tally.first_row,

@@ -65,8 +65,6 @@ def load_like(load: Load) -> Load:
 
     Returns ``load`` itself if there is none.
     """
-    if load.connections:  # no entry sets the number of connections
-        return load
     get_parameters = attrgetter("clients", "cross_pct", "read_pct", "clusters", "nodes", "connections")
     matches = (entry for entry in LOADS if get_parameters(entry) == get_parameters(load))
     return next(matches, load)

@@ -121,17 +121,13 @@ class Report:
         more rounds are added, up to ``ROUNDS_FACTOR_MAX * rounds`` in all. A single round gives no error
         estimate, so it is never extended.
         """
-        max_rounds = rounds if rounds == 1 else min(ROUNDS_FACTOR_MAX * rounds, ROUNDS_MAX)
+        max_rounds = rounds if rounds == 1 else max(rounds, min(ROUNDS_FACTOR_MAX * rounds, ROUNDS_MAX))
         figures_by_round: list[list[Figure]] = []
         rows: list[Row] = []
 
-        def needs_another_round() -> bool:
-            completed_rounds = len(figures_by_round)
-            is_uncertain = any(row.is_too_close_to_call for row in rows)
-            return completed_rounds < rounds or (is_uncertain and completed_rounds < max_rounds)
-
-        while needs_another_round():
-            round_number = len(figures_by_round) + 1
+        for round_number in range(1, max_rounds + 1):
+            if round_number > rounds and not any(row.is_too_close_to_call for row in rows):
+                break
             total_text = (
                 f"{rounds}" if round_number <= rounds else f"at most {max_rounds}, as the targets are close"
             )
