@@ -133,8 +133,7 @@ class BankRecording(Watcher):
         self._has_ended.set()
         await super().__aexit__()
         await self._appender
-        events.sort(key=lambda event: event["ts"])  # all nodes run on this machine, so they share one clock
-        await asyncio.to_thread(write_recording, self._path, self._header, events, self._left_out_count)
+        await asyncio.to_thread(self._write, events)
 
     def add_event(self, kind: str, **fields: Any) -> None:
         self._append_if_room({"k": kind, "ts": SYSTEM.wall_us(), **fields})
@@ -171,6 +170,11 @@ class BankRecording(Watcher):
             self._events.append(event)
         else:
             self._left_out_count += 1
+
+    def _write(self, events: list[dict[str, Any]]) -> None:
+        """Sort the events by time and write them. All nodes run on this machine, so they share one clock."""
+        events.sort(key=lambda event: event["ts"])
+        write_recording(self._path, self._header, events, self._left_out_count)
 
     def _append(self, events: list[dict[str, Any]]) -> None:
         with self._path.open("ab") as file, LineWriter(file) as writer:
