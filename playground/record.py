@@ -24,6 +24,9 @@ async def _content(api: RestApi) -> dict[str, Any]:
             raise SystemExit(f"{path} answered {status}: {answer.get('detail')}")
         return answer
 
+    async with asyncio.timeout(TIMEOUT_S):  # the site answers before it has heard from every cluster
+        while not all(each["leader"] for each in (await ask("clusters/"))["results"]):  # noqa: ASYNC110
+            await asyncio.sleep(1)
     run = await ask("redistributions/", {"traffic": "own", "background": True, "dry_run": False})
     path = f"redistributions/{run['id']}/"
     while not run["ended"]:

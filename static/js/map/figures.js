@@ -96,8 +96,7 @@ function predictionLabel({ run, isOld }) {
   const { low_pct: low, high_pct: high } = run.predicted;
   const range = high - low > SURE_POINTS ? `: likely ${Math.round(low)} to ${percent(high)}` : "";
   // A longer label would reach the plan's arrows.
-  if (isOver(run))
-    return range ? `across clusters, as predicted${range}` : "of transfers across clusters, before and as predicted";
+  if (isOver(run)) return `across clusters, ${range ? `predicted${range}` : "before and as predicted"}`;
   return `would cross clusters${range || ", says the plan"}`;
 }
 
