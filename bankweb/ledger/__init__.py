@@ -11,7 +11,7 @@ To follow a transfer over REST, read in this order:
 To add a field to that answer, declare it in ``Transaction``. Then fill it in ``Told.answer``, and in
 ``describe`` of :mod:`.lookup.history`, which answers lookups and lists. If only the bank's reply has the
 value, declare it in ``StoredResult`` instead, with a default for the rows of earlier releases, and fill it in
-``transaction_of`` of :mod:`.storage.records` and in ``describe``.
+``transaction_of`` of :mod:`.storage.records` and in ``describe``. The feed has its own ``Commit``.
 
 Each floor imports only from the floors below it:
 
