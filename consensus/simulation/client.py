@@ -69,23 +69,20 @@ are faults.
 type Frame = tuple[NodeId, list[Message]]
 
 
-class Place:
+class Place(msgspec.Struct, eq=False):
     """The client's state for one cluster. ``target`` is the presumed leader, which gets the requests."""
 
-    __slots__ = ("cluster", "is_presumed_open", "open_sent_us", "opened", "target", "urgent")
+    cluster: Cluster
+    target: NodeId
+    opened: bool = False
+    is_presumed_open: bool = False
+    """Whether the client, after its restart, assumes that its session is still open in this cluster.
 
-    def __init__(self, cluster: Cluster) -> None:
-        self.cluster = cluster
-        self.target: NodeId = cluster.first_leader
-        self.opened = False
-        self.is_presumed_open = False
-        """Whether the client, after its restart, assumes that its session is still open in this cluster.
-
-        It then resolves its transactions at once, and opens the session only if the cluster lacks it.
-        """
-        self.open_sent_us = LONG_AGO_US
-        self.urgent = False
-        """Whether the leader has changed, so that all pending requests must be resent to ``target`` now."""
+    It then resolves its transactions at once, and opens the session only if the cluster lacks it.
+    """
+    open_sent_us: int = LONG_AGO_US
+    urgent: bool = False
+    """Whether the leader has changed, so that all pending requests must be resent to ``target`` now."""
 
     @property
     def has_session(self) -> bool:
@@ -94,11 +91,8 @@ class Place:
 
 class Routes:
     def __init__(self, rng: SeededRandom, cluster: Cluster, others: tuple[Cluster, ...]) -> None:
-        self.home = Place(cluster)
-        self.places = {
-            bank_cluster.id: self.home if bank_cluster is cluster else Place(bank_cluster)
-            for bank_cluster in (cluster, *others)
-        }
+        self.places = {each.id: Place(each, each.first_leader) for each in (cluster, *others)}
+        self.home = self.places[cluster.id]
         self.by_node = {node: place for place in self.places.values() for node in place.cluster.members}
         self.urgent = False
         self._rng = rng
@@ -116,9 +110,8 @@ class Routes:
 
     def place_of(self, account: AccountId) -> Place:
         """The place of the cluster that is believed to own ``account``; ``home`` if no cluster owns it."""
-        epoch_and_owner = self._moved_accounts.get(account)
-        if epoch_and_owner is not None:
-            _epoch, owner = epoch_and_owner
+        if account in self._moved_accounts:
+            _epoch, owner = self._moved_accounts[account]
             return self.places[owner]
         for place in self.places.values():
             if place.cluster.first_account <= account <= place.cluster.last_account:
@@ -441,14 +434,10 @@ class SimClient:
         """
         if self.draining or self._is_ending_session:
             return []
-        retry_queue = self._retry_queue
-        capacity = self.habits.window - len(self._open_by_number) - len(retry_queue)
+        capacity = self.habits.window - len(self._open_by_number) - len(self._retry_queue)
         if capacity <= 0:
             # The limit on unfinished transactions is reached, but a retry that is due may still start.
-            if not retry_queue:
-                return []
-            retry_at_us, _item = retry_queue[0]
-            if retry_at_us > now_us:
+            if not self._is_retry_due(now_us):
                 return []
             capacity = 1
         new_txs: list[Transaction] = []
@@ -464,9 +453,12 @@ class SimClient:
         return new_txs
 
     def _new_transaction(self, now_us: int) -> Transaction:
-        item = self._pop_due_retry(now_us)
-        if item is None:
-            self._next_number += 1
+        number = self._next_number
+        self._next_number += 1
+        if self._is_retry_due(now_us):
+            _, item = self._retry_queue.pop(0)
+            item = msgspec.structs.replace(item, number=number)
+        else:
             generator = self._generator
             generate = (
                 generator.generate_zero_transfer if self._sends_zeros else generator.generate_transaction
@@ -474,7 +466,7 @@ class SimClient:
             if self.habits.openings and not self._sends_zeros:
                 last_initial, last = self._routes.last_initial, self.checker.whole.last_acknowledged
                 generate = partial(generator.generate_for_newcomers, last_initial=last_initial, last=last)
-            item = generate(self._next_number - 1, now_us)
+            item = generate(number, now_us)
         return Transaction(item, now_us, now_us, self._routes.place_of(payer_of(item.legs)))
 
     def _new_bulk(self, now_us: int) -> Transaction:
@@ -529,10 +521,10 @@ class SimClient:
     def _select_overdue(self, place: Place, place_txs: list[Transaction], now_us: int) -> list[Transaction]:
         cutoff_us = now_us - self.habits.retry_us
         timed_out = [tx for tx in place_txs if tx.sent_us <= cutoff_us]
-        if timed_out and not place.urgent:
-            self._routes.rotate(place)
         if place.urgent:
             return place_txs
+        if timed_out:
+            self._routes.rotate(place)
         scheduled = [
             tx for tx in place_txs if tx.again_us and tx.again_us <= now_us and tx.sent_us > cutoff_us
         ]
@@ -548,17 +540,12 @@ class SimClient:
     ) -> None:
         if not (overdue or new_txs):
             return
-        to_resolve: list[Item] = []
-        to_submit: list[Transaction] = []
         for tx in overdue:
             tx.sent_us = now_us
             tx.again_us = 0
             tx.resolving = tx.resolving or now_us - tx.started_us > self.habits.deadline_us
-            if tx.resolving:
-                to_resolve.append(tx.item)
-            else:
-                to_submit.append(tx)
-        to_submit += new_txs
+        to_resolve = [tx for tx in overdue if tx.resolving]
+        to_submit = [tx for tx in overdue if not tx.resolving] + new_txs
         for tx in (*overdue, *new_txs):
             tx.unanswered += 1
         self._next_resend_us = min(self._next_resend_us, now_us + self.habits.retry_us)
@@ -568,22 +555,14 @@ class SimClient:
         bulks = [tx.bulk for tx in to_submit if tx.bulk is not None]
         messages += [msgspec.structs.replace(bulk, settled_below=self._settled_below) for bulk in bulks]
         if to_resolve:
-            payers = tuple([payer_of(item.legs) for item in to_resolve])
-            numbers = [item.number for item in to_resolve]
-            only_here = tuple([number for number in numbers if not self._open_by_number[number].has_strayed])
+            payers = tuple([payer_of(tx.item.legs) for tx in to_resolve])
+            numbers = [tx.item.number for tx in to_resolve]
+            only_here = tuple([tx.item.number for tx in to_resolve if not tx.has_strayed])
             messages.append(ResolveRequest(self.session, numbers, payers, only_here=only_here))
-        if messages:
-            frames.append((place.target, messages))
+        frames.append((place.target, messages))
 
-    def _pop_due_retry(self, now_us: int) -> Item | None:
-        if not self._retry_queue:
-            return None
-        retry_at_us, item = self._retry_queue[0]
-        if retry_at_us > now_us:
-            return None
-        del self._retry_queue[0]
-        self._next_number += 1
-        return msgspec.structs.replace(item, number=self._next_number - 1)
+    def _is_retry_due(self, now_us: int) -> bool:
+        return bool(self._retry_queue) and self._retry_queue[0][0] <= now_us
 
     @property
     def _settled_below(self) -> int:
@@ -671,7 +650,7 @@ class SimClient:
         if reason == Refusal.NOT_LEADER:
             return self._routes.follow(node, place, message.leader)
         if reason in (Refusal.WRONG_OWNER, Refusal.MIGRATING):
-            self._on_moved(now_us, place, message)
+            self._on_moved(now_us, place, message, refused)
             return False
         if reason != Refusal.SESSION_EXPIRED:
             return False
@@ -713,12 +692,11 @@ class SimClient:
         for tx in transactions:
             del self._open_by_number[tx.item.number]
 
-    def _on_moved(self, now_us: int, place: Place, message: Refused) -> None:
+    def _on_moved(self, now_us: int, place: Place, message: Refused, refused: list[Transaction]) -> None:
         """Handle a refusal caused by a migration: resend to the cluster that now owns the paying account."""
         self._routes.learn(message.owners)
-        for number in message.numbers:
-            tx = self._open_by_number.get(number)
-            if tx is None or tx.place is not place:
+        for tx in refused:
+            if tx.place is not place:
                 continue
             tx.again_us = now_us + SOON_US
             self._next_resend_us = min(self._next_resend_us, tx.again_us)

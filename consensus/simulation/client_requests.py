@@ -196,16 +196,9 @@ class ClientRequests:
         if kind == 4:  # nothing is transferred
             return Item(number, (sender, 0, receiver, 0))
         if kind == 5:  # conditions on both balances
-            min_balance = rng.between(1, 200)
-            conditions = (
-                sender,
-                Condition.BALANCE_AT_LEAST,
-                min_balance,
-                receiver,
-                Condition.BALANCE_AT_LEAST,
-                1,
-            )
-            return Item(number, (sender, -1, receiver, 1), conditions)
+            on_sender = (sender, Condition.BALANCE_AT_LEAST, rng.between(1, 200))
+            on_receiver = (receiver, Condition.BALANCE_AT_LEAST, 1)
+            return Item(number, (sender, -1, receiver, 1), on_sender + on_receiver)
         if kind == 6:  # a condition on the sender's version
             version = rng.below(40)
             return Item(number, (sender, -1, receiver, 1), (sender, Condition.VERSION_EQUALS, version))

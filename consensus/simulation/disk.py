@@ -11,7 +11,7 @@ production code (``consensus.storage.segments``) on files in memory.
 import errno
 from bisect import bisect_right
 from collections import deque
-from itertools import accumulate
+from itertools import accumulate, takewhile
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -274,11 +274,7 @@ class Disk:
         # Keep the old segments until the current one has a synced record.
         if self._position_before_segment and self.synced <= self._position_before_segment:
             return
-        droppable_numbers: list[int] = []
-        for number, highest_slot in self._closed_segments.items():
-            if highest_slot > slot:
-                break
-            droppable_numbers.append(number)
+        droppable_numbers = list(takewhile(lambda n: self._closed_segments[n] <= slot, self._closed_segments))
         if droppable_numbers:
             for number in droppable_numbers:
                 del self._closed_segments[number]

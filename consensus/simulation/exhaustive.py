@@ -154,17 +154,12 @@ class Search(BreadthFirstSearch[State]):
     def _first_state(self) -> State:
         # Local states are told apart by a key. If nodes can restart, that key must also cover the disk.
         keys_include_disk = self._scope.restarts > 0
-        start_moves = [
+        one, two, three = (
             self._intern(node, begin(node, self._topology, self._scope.asks, keys_include_disk))
             for node in NODES
-        ]
-        return (
-            start_moves[0].local,
-            start_moves[1].local,
-            start_moves[2].local,
-            start_moves[0].sent | start_moves[1].sent | start_moves[2].sent,
-            start_moves[0].votes | start_moves[1].votes | start_moves[2].votes,
         )
+        sent_mask, vote_mask = one.sent | two.sent | three.sent, one.votes | two.votes | three.votes
+        return one.local, two.local, three.local, sent_mask, vote_mask
 
     def _key(self, state: State) -> int:
         return hash_of_state(state)
@@ -264,10 +259,8 @@ class Search(BreadthFirstSearch[State]):
 
     def _move(self, local_id: int, event: int | str, crash: bool) -> Move | None:
         cache = self._move_cache[local_id]
-        # The cache itself is the marker for a miss, because None is a valid cached result.
-        cached_move = cache.get((event, crash), cache)
-        if cached_move is not cache:
-            return cached_move  # type: ignore[return-value]
+        if (event, crash) in cache:
+            return cache[event, crash]
         local_state = self._node_states[local_id]
         message = None
         if isinstance(event, int):
@@ -342,14 +335,13 @@ def meaning_of(message: Message) -> object:
     return encode(message)
 
 
-def spent(source: NodeId, message: Message, target: NodeSnapshot, again: bool) -> bool:
+def spent(source: NodeId, message: Message, target: NodeSnapshot, may_restart: bool) -> bool:
     """Whether the arrival of ``message`` can no longer matter, at ``target`` or through a reply.
 
     This assumes that a node's promise, accepted ballots and watermark never decrease. The search verifies
     that, and ``tests/simulation/test_exhaustive.py`` compares searches that keep such messages with searches
-    that drop them. ``again`` says that ``target`` may still restart, and so forget which slots are chosen.
+    that drop them. If ``target`` may still restart, it may forget which slots are chosen.
     """
-    may_restart = again
     match message:
         case Accept():
             is_already_accepted = target.promised == message.ballot == target.accepted.get(message.slot)
@@ -375,15 +367,17 @@ def spent(source: NodeId, message: Message, target: NodeSnapshot, again: bool) -
     return False
 
 
-def is_answer_unneeded(message: Message, target: NodeSnapshot, sender: NodeSnapshot, again: bool) -> bool:
+def is_answer_unneeded(
+    message: Message, target: NodeSnapshot, sender: NodeSnapshot, may_restart: bool
+) -> bool:
     """Whether a Fetch or Prepare would only produce an answer that ``sender`` no longer needs.
 
-    ``again`` says that ``sender`` may still restart, and so forget which slots are chosen.
+    If ``sender`` may still restart, it may forget which slots are chosen.
     """
     match message:
         case Fetch():
             has_all_requested_slots = message.last <= sender.watermark
-            return has_all_requested_slots and not again
+            return has_all_requested_slots and not may_restart
         case Prepare():
             has_stopped_preparing = sender.preparing != message.ballot
             return has_stopped_preparing and target.promised == message.ballot

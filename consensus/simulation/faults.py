@@ -120,24 +120,22 @@ class Injector:
 
     def _find_leader(self, node: SimNode) -> SimNode | None:
         """The leader of the node's cluster; if several nodes lead, the one with the highest ballot."""
-        world = self.world
-        members = world.config.topology.cluster_by_node[node.id].members
-        ballots_and_leaders = [
-            (replica.leader.ballot, member)
-            for member in members
-            if (replica := world.nodes[member].replica) and replica.leader is not None
-        ]
-        if not ballots_and_leaders:
-            return None
-        _, newest_leader = max(ballots_and_leaders)
-        return world.nodes[newest_leader]
+        ballot_by_leader = {
+            member: member.replica.leader.ballot
+            for member in self._members(node)
+            if member.replica and member.replica.leader is not None
+        }
+        return max(ballot_by_leader, key=lambda leader: (ballot_by_leader[leader], leader.id), default=None)
 
     def _schedule_end(self, fault: Fault, callback: Callable[[Any], None], argument: Any) -> None:
         self.world.push(self.world.now_us + max(1, fault.for_us), callback, argument)
 
-    def _peers(self, node: SimNode) -> list[int]:
+    def _members(self, node: SimNode) -> list[SimNode]:
         members = self.world.config.topology.cluster_by_node[node.id].members
-        return [member for member in members if member != node.id]
+        return [self.world.nodes[member] for member in members]
+
+    def _peers(self, node: SimNode) -> list[int]:
+        return [member.id for member in self._members(node) if member.id != node.id]
 
     # --- processes -------------------------------------------------------------------
 
@@ -155,8 +153,7 @@ class Injector:
             self.world.boot(node)
 
     def _crash_all(self, node: SimNode, fault: Fault) -> bool:
-        members = self.world.config.topology.cluster_by_node[node.id].members
-        crash_results = [self._crash(self.world.nodes[member], fault) for member in members]
+        crash_results = [self._crash(member, fault) for member in self._members(node)]
         return any(crash_results)
 
     def _pause(self, node: SimNode, fault: Fault) -> bool:
@@ -263,12 +260,11 @@ class Injector:
         The fault is skipped unless a majority of the cluster stays undamaged.
         """
         damaged_nodes = set(node.checker.damaged()) | {node.id}
-        cluster_size = len(self._peers(node)) + 1
+        cluster_size = len(self._members(node))
         largest_minority = cluster_size - max(quorums_of(cluster_size))
         if len(damaged_nodes) > largest_minority:
             return False
-        if node.up:
-            self._crash(node, fault)
+        self._crash(node, fault)
         if not damage_disk(node):
             return False
         node.checker.lost(node.id)

@@ -9,9 +9,10 @@ A node is *rebuilt* once it has caught up and is no longer a learner.
 """
 
 from bisect import bisect_right
-from collections.abc import Mapping
 from operator import attrgetter
 from typing import Final
+
+import msgspec
 
 from consensus.core.bank.audit import AuditReport
 from consensus.core.bank.state import BankState
@@ -115,10 +116,7 @@ class ReplyChecker:
     def _newest_version_at(self, account: AccountId, at_us: int) -> int:
         sightings = self.whole.seen_versions.get(account, [])
         index = bisect_right(sightings, at_us, key=lambda time_and_version: time_and_version[0])
-        if not index:
-            return 0
-        _, version = sightings[index - 1]
-        return version
+        return sightings[index - 1][1] if index else 0
 
     def check_read(self, item: ReadItem, result: ReadResult, least: tuple[int, ...]) -> None:
         """Check the result of a read. ``least`` has the oldest acceptable version of each account."""
@@ -152,34 +150,21 @@ def had_state_at(history: list[tuple[Slot, int]], version: int, balance: int, sl
     return replaced_in_slot > slot
 
 
-class Watched:
+class Watched(msgspec.Struct):
     """What the checker remembers about one node: its last observed state, and its highest promises."""
 
-    __slots__ = (
-        "applied",
-        "damaged",
-        "leads",
-        "marked",
-        "promised",
-        "sent_promise",
-        "synced_promise",
-        "truncated",
-        "watermark",
-    )
-
-    def __init__(self) -> None:
-        self.promised: Ballot = BALLOT_NONE
-        self.watermark: Slot = 0
-        self.truncated: Slot = 0
-        self.applied: Slot = 0
-        self.leads: Ballot = BALLOT_NONE
-        """The last ballot in which this process was the leader."""
-        self.synced_promise: Ballot = BALLOT_NONE
-        self.sent_promise: Ballot = BALLOT_NONE
-        self.damaged = False
-        """Whether the node may have lost synced records and is not rebuilt yet. Such a node must not vote."""
-        self.marked = False
-        """Whether the journal still marks the node as a learner."""
+    promised: Ballot = BALLOT_NONE
+    watermark: Slot = 0
+    truncated: Slot = 0
+    applied: Slot = 0
+    leads: Ballot = BALLOT_NONE
+    """The last ballot in which this process was the leader."""
+    synced_promise: Ballot = BALLOT_NONE
+    sent_promise: Ballot = BALLOT_NONE
+    damaged: bool = False
+    """Whether the node may have lost synced records and is not rebuilt yet. Such a node must not vote."""
+    marked: bool = False
+    """Whether the journal still marks the node as a learner."""
 
 
 class Checker(ReplyChecker):
@@ -250,20 +235,16 @@ class Checker(ReplyChecker):
     def synced(self, node: NodeId, records: list[Record]) -> None:
         observed = self._watched[node]
         for record in records:
-            record_type = type(record)
-            if record_type is AcceptedValue:
-                assert isinstance(record, AcceptedValue)
+            if type(record) is AcceptedValue:
                 observed.synced_promise = max(observed.synced_promise, record.ballot)
                 self._synced_accepts[node][record.slot] = record
                 acceptors = self._acceptors.setdefault(record.slot, {}).setdefault(record.ballot, set())
                 acceptors.add(node)
                 if len(acceptors) >= self.majority:
                     self._choose(record.slot, record.ballot, record.value)
-            elif record_type is Promised:
-                assert isinstance(record, Promised)
+            elif type(record) is Promised:
                 observed.synced_promise = max(observed.synced_promise, record.ballot)
-            elif record_type is LearnerMark:
-                assert isinstance(record, LearnerMark)
+            elif type(record) is LearnerMark:
                 observed.marked = record.learner
 
     def _choose(self, slot: Slot, ballot: Ballot, value: bytes) -> None:
@@ -330,14 +311,11 @@ class Checker(ReplyChecker):
                     # Only a higher ballot may replace an accepted value.
                     if entry is None or (entry.ballot <= record.ballot and entry.value != record.value):
                         raise Violation("disk", f"n{node} forgot that it accepted slot {slot}")
-        observed.promised, observed.watermark, observed.truncated = (
-            acceptor.promised,
-            log.watermark,
-            log.truncated,
-        )
+        observed.promised = acceptor.promised
+        observed.watermark, observed.truncated = log.watermark, log.truncated
         observed.applied = replica.machine.state.slot
         observed.leads = BALLOT_NONE
-        self.check_log(node, replica.acceptor.log, checked_to=0)
+        self.check_log(node, log, checked_to=0)
         self._check_state(node, replica, checked_to=0)
 
     def stepped(self, node: NodeId, life: int, replica: Replica) -> None:
@@ -359,7 +337,7 @@ class Checker(ReplyChecker):
             old_watermark, observed.watermark = observed.watermark, log.watermark
             # If the old watermark is truncated, the node skipped those slots by a state transfer.
             self.state_transfers += log.truncated > old_watermark
-            self.check_log(node, replica.acceptor.log, old_watermark)
+            self.check_log(node, log, old_watermark)
         if log.truncated != observed.truncated:
             if log.truncated < observed.truncated:
                 raise Violation("floor never goes back", f"n{node}: {observed.truncated} to {log.truncated}")
@@ -418,8 +396,7 @@ class Checker(ReplyChecker):
                 continue
             # The replica's balance includes the delta of a prepared transaction; the model's does not.
             committed_balance = account.balance - state.cross.undo.get(account_id, 0)
-            matches_model = had_state_at(history[account_id], account.version, committed_balance, slot)
-            if not matches_model:
+            if not had_state_at(history[account_id], account.version, committed_balance, slot):
                 raise Violation(
                     "state follows from the log",
                     f"n{node} at {slot}: account {account_id} is at {committed_balance}, v{account.version}",
@@ -454,9 +431,7 @@ class Checker(ReplyChecker):
         log = replica.acceptor.log
         for slot in range(log.watermark + 1, self.max_chosen_slot + 1):
             value = self.chosen.get(slot)
-            if value is None:
-                continue
-            if self._chosen_in_ballot[slot] > ballot:
+            if value is None or self._chosen_in_ballot[slot] > ballot:
                 continue
             entry = log.get(slot)
             if entry is None or entry.value != value:
@@ -481,40 +456,30 @@ class Checker(ReplyChecker):
     # --- messages ------------------------------------------------------------------------
 
     def leaving(self, node: NodeId, replica: Replica, message: Message) -> None:
-        message_type = type(message)
         observed = self._watched[node]
-        if message_type is Accepted:
-            assert isinstance(message, Accepted)
-            self._check_may_vote(node, replica, message.ballot)
+        if type(message) is Accepted:
+            self._check_may_vote(node, message.ballot)
             last_synced = self._synced_accepts[node].get(message.slot)
             is_synced = last_synced is not None and last_synced.ballot >= message.ballot
             if not is_synced and message.slot not in self.chosen:
                 raise Violation("synced before sent", f"n{node}: Accepted of slot {message.slot}")
-        elif message_type is Accept or message_type is Commit or message_type is Heartbeat:
-            assert isinstance(message, (Accept, Commit, Heartbeat))
+        elif type(message) is Accept or type(message) is Commit or type(message) is Heartbeat:
             if message.watermark > self.chosen_to:
                 raise Violation("chosen by a majority", f"n{node} sends watermark {message.watermark}")
-        elif message_type is Promise:
-            assert isinstance(message, Promise)
-            self._check_may_vote(node, replica, message.ballot)
+        elif type(message) is Promise:
+            self._check_may_vote(node, message.ballot)
             if observed.synced_promise < message.ballot:
                 raise Violation("synced before sent", f"n{node}: Promise of {message.ballot}")
             observed.sent_promise = max(observed.sent_promise, message.ballot)
             self._check_chosen_values(node, message.entries)
-        elif message_type is Chosen:
-            assert isinstance(message, Chosen)
+        elif type(message) is Chosen:
             self._check_chosen_values(node, message.entries)
             if not all(value.chosen for value in message.entries):
                 raise Violation("gap repair carries chosen values", f"n{node}")
-        elif message_type is HeartbeatAck:
-            assert isinstance(message, HeartbeatAck)
-            self._check_may_vote(node, replica, message.ballot)
-        elif message_type is PreVoteReply:
-            assert isinstance(message, PreVoteReply)
-            if message.granted:
-                self._check_may_vote(node, replica, message.ballot)
+        elif type(message) is HeartbeatAck or (type(message) is PreVoteReply and message.granted):
+            self._check_may_vote(node, message.ballot)
 
-    def _check_may_vote(self, node: NodeId, replica: Replica, ballot: Ballot) -> None:
+    def _check_may_vote(self, node: NodeId, ballot: Ballot) -> None:
         if self._watched[node].damaged:
             raise Violation("a learner has no voice", f"n{node} answers {ballot}")
 
@@ -528,7 +493,10 @@ class Checker(ReplyChecker):
     # --- at rest ----------------------------------------------------------------------------
 
     def at_rest(self, replicas: dict[NodeId, Replica]) -> None:
-        check_at_rest(self.bank, replicas)
+        for node, replica in replicas.items():
+            _check_replica(self.bank, node, replica.machine.state)
+        if len({replica.machine.state.digest() for replica in replicas.values()}) > 1:
+            raise Violation("replicas identical at rest", "hashes differ")
 
 
 def _check_waiters(node: NodeId, replica: Replica) -> None:
@@ -565,14 +533,6 @@ def check_locks(bank: Bank, node: NodeId, state: BankState) -> None:
         raise Violation("no lock without a prepared transaction", f"n{node}: {two_phase.locks}")
     if two_phase.undo != expected.undo:
         raise Violation("undo records are the prepared deltas", f"n{node}: {two_phase.undo}")
-
-
-def check_at_rest(bank: Bank, replicas: Mapping[NodeId, Replica]) -> None:
-    for node, replica in replicas.items():
-        _check_replica(bank, node, replica.machine.state)
-    digests = {replica.machine.state.digest() for replica in replicas.values()}
-    if len(digests) > 1:
-        raise Violation("replicas identical at rest", "hashes differ")
 
 
 def _check_replica(bank: Bank, node: NodeId, state: BankState) -> None:

@@ -61,15 +61,7 @@ class ManualCluster:
             checker = self.checkers[cluster.id] = self.make_checker(self.topology, cluster)
             for member in cluster.members:
                 disk = Disk(seed=member, node=member, segment_bytes=segment_bytes)
-                node = SimNode(
-                    seed=1,
-                    node=member,
-                    topology=self.topology,
-                    disk=disk,
-                    clock=Clock(),
-                    checker=checker,
-                    policy=self.policy,
-                )
+                node = SimNode(1, member, self.topology, disk, Clock(), checker, self.policy)
                 self.nodes[member] = node
                 node.format()
                 node.boot(bootstrap=True)

@@ -5,6 +5,7 @@ fast, and remembers every past balance and outcome. Its balances are the committ
 transaction locks accounts, but changes no balance before its decision.
 """
 
+from functools import cached_property
 from itertools import batched
 
 from consensus.protocol.messages.bulk import NOT_RUN, Bulk, BulkEntry, PackedBulk
@@ -40,7 +41,6 @@ from consensus.protocol.types import (
     ACCOUNTS_MAX,
     AMOUNT_MAX,
     BALANCE_MAX,
-    SESSIONS_MAX,
     AccountId,
     ClusterId,
     SessionId,
@@ -57,7 +57,7 @@ from consensus.simulation.model_state import (
     Snapshot,
     Verdict,
 )
-from consensus.simulation.whole_bank import Part, WholeBank, WholeBankError
+from consensus.simulation.whole_bank import Part, WholeBankError
 
 _NO_NEW_WORK = MoveEntry | NewView | Audit | OpenSession | EvictSessions | PartDecide
 
@@ -65,18 +65,9 @@ _NO_NEW_WORK = MoveEntry | NewView | Audit | OpenSession | EvictSessions | PartD
 class Bank(ModelState):
     """Model of one cluster's bank, after all chosen slots so far. See :class:`ModelState` for its fields."""
 
-    def __init__(
-        self,
-        first: AccountId,
-        last: AccountId,
-        balance: int,
-        accounts_total: int,
-        own: ClusterId,
-        whole: WholeBank,
-        sessions_max: int = SESSIONS_MAX,
-    ) -> None:
-        super().__init__(first, last, balance, accounts_total, own, whole, sessions_max)
-        self.moves = ModelMigration(self)
+    @cached_property
+    def moves(self) -> ModelMigration:
+        return ModelMigration(self)
 
     def apply(self, slot: Slot, batch: Batch) -> set[AccountId]:
         """Apply a slot. Returns the changed accounts."""
@@ -135,16 +126,14 @@ class Bank(ModelState):
             return
         session.settle(entry.settled_below)
         for item in entry.items:
-            if item.number in session.verdicts or not session.accepts(item.number):
-                continue
-            if self.is_held(TxId(entry.session, item.number)):
+            tx = TxId(entry.session, item.number)
+            if not session.may_run(item.number) or self.is_held(tx):
                 continue
             is_zero = isinstance(entry, ZeroTransact)
             verdict = self._execute_zero(item) if is_zero else self._execute(item, changed_accounts)
             if verdict is not None:
                 self._record_outcome(entry.session, session, item.number, verdict)
                 if verdict.status == Status.COMMITTED:
-                    tx = TxId(entry.session, item.number)
                     self.whole.paid_by.setdefault(payer_of(item.legs), []).append(tx)
 
     def _open(self, entry: OpenAccounts, changed_accounts: set[AccountId]) -> None:
@@ -159,12 +148,7 @@ class Bank(ModelState):
             return
         session.settle(entry.settled_below)
         tx = TxId(entry.session, entry.number)
-        if (
-            tx.number in session.verdicts
-            or not session.accepts(tx.number)
-            or self.is_held(tx)
-            or not self.is_opener
-        ):
+        if not session.may_run(tx.number) or self.is_held(tx) or not self.is_opener:
             return
         if waiting := whole.clusters - whole.begun:
             raise ModelError(f"{tx} opens accounts, which cluster {min(waiting)} would call unknown")
@@ -191,17 +175,14 @@ class Bank(ModelState):
             return
         for i, number in enumerate(numbers):
             payer = payers[i] if i < len(payers) else 0  # 0 means that the payer is unknown
-            if (
-                self.is_held(TxId(session_id, number))
-                or payer in self.migrating
-                or self._is_owned_elsewhere(payer)
-            ):
+            tx = TxId(session_id, number)
+            if not session.may_run(number) or self.is_held(tx):
                 continue
-            if number in session.verdicts or not session.accepts(number):
+            if payer in self.migrating or self._is_owned_elsewhere(payer):
                 continue
             verdict = Verdict(reason, self.slot, ())
             if reason == MOVED:  # a fence ends nothing: the transaction may have a forgotten outcome
-                session.verdicts[number] = self.whole.fences[TxId(session_id, number), self.slot] = verdict
+                session.verdicts[number] = self.whole.fences[tx, self.slot] = verdict
             else:
                 self._record_outcome(session_id, session, number, verdict)
 
@@ -277,7 +258,7 @@ class Bank(ModelState):
                 return Status.INSUFFICIENT_FUNDS
             if self.balances[account] + delta > BALANCE_MAX:
                 return Status.INVALID
-        for account, kind, value in _triples(conditions):
+        for account, kind, value in batched(conditions, 3):
             if account not in legs:
                 continue
             if kind == Condition.BALANCE_AT_LEAST and self.balances[account] < value:
@@ -294,7 +275,7 @@ class Bank(ModelState):
             return
         session.settle(bulk.settled_below)
         tx = TxId(bulk.session, bulk.number)
-        if not bulk.senders or bulk.number in session.verdicts or not session.accepts(bulk.number):
+        if not bulk.senders or not session.may_run(bulk.number):
             return
         if self.is_held(tx) or tx in self.unfinished:
             return
@@ -370,12 +351,9 @@ class Bank(ModelState):
         elif isinstance(entry, PartDecide):
             self._advance_finished_below(entry.coordinator, entry.finished_below)
             for part_decision in entry.rows:
+                tx = TxId(part_decision.session, part_decision.number)
                 self._decide_as_participant(
-                    entry.coordinator,
-                    TxId(part_decision.session, part_decision.number),
-                    part_decision.attempt_slot,
-                    part_decision.commit,
-                    changed_accounts,
+                    entry.coordinator, tx, part_decision.attempt_slot, part_decision.commit, changed_accounts
                 )
         elif isinstance(entry, Finish):
             for finished in entry.rows:
@@ -390,9 +368,7 @@ class Bank(ModelState):
         self, tx: TxId, session: ModelSession, item: CrossItem, is_zero: bool
     ) -> None:
         """Prepare a transaction, or abort it if this cluster's legs fail the checks."""
-        if item.number in session.verdicts or self.is_held(tx) or not session.accepts(item.number):
-            return
-        if tx in self.unfinished:
+        if not session.may_run(item.number) or self.is_held(tx) or tx in self.unfinished:
             return
         local_legs = _legs_in(item.legs, item.homes, self.cluster_id)
         status = Status.INVALID
@@ -412,7 +388,7 @@ class Bank(ModelState):
             else:
                 status = self._check_funds_and_conditions(local_legs, item.conditions)
                 leg_states = self._in_leg_order(
-                    item.legs, item.homes, {self.cluster_id: self._versions_and_balances(local_legs)}
+                    item.homes, {self.cluster_id: self._versions_and_balances(local_legs)}
                 )
         if status != Status.COMMITTED:  # here, COMMITTED only means that the checks have passed
             self._record_outcome(tx.session, session, tx.number, Verdict(status, self.slot, leg_states))
@@ -483,7 +459,7 @@ class Bank(ModelState):
         if row.status == Status.COMMITTED:
             self.unfinished_commits.add(tx)
             states = expected_states = self._in_leg_order(
-                held.all_legs, held.homes, {cluster: part.after for cluster, part in parts.items()}
+                held.homes, {cluster: part.after for cluster, part in parts.items()}
             )
             if held.is_packed:  # the decision has only the participants' states
                 others = sorted(parts.keys() - {self.cluster_id})
@@ -510,7 +486,7 @@ class Bank(ModelState):
         The transfer must still lack one, and its payer must be in this cluster and not migrating.
         """
         session = self.sessions.get(tx.session)
-        if session is None or tx.number in session.verdicts or not session.accepts(tx.number):
+        if session is None or not session.may_run(tx.number):
             return False
         return payer in self.balances and payer not in self.migrating
 
@@ -562,10 +538,7 @@ class Bank(ModelState):
                 del self._decided_attempts[tx]
 
     def _in_leg_order(
-        self,
-        legs: tuple[int, ...],
-        homes: tuple[ClusterId, ...],
-        states_by_cluster: dict[ClusterId, tuple[int, ...]],
+        self, homes: tuple[ClusterId, ...], states_by_cluster: dict[ClusterId, tuple[int, ...]]
     ) -> tuple[int, ...]:
         """(version, balance) of each leg, in leg order; (-1, -1) if the leg's cluster reported nothing."""
         remaining_states = {cluster: list(values) for cluster, values in states_by_cluster.items()}
@@ -600,7 +573,7 @@ class Bank(ModelState):
         states = {account: (self.versions[account], self.balances[account]) for account in accounts}
         for tx, item in members.items():
             session = self.sessions.get(tx.session)
-            if session is None or tx.number in session.verdicts or not session.accepts(tx.number):
+            if session is None or not session.may_run(tx.number):
                 return
             if self.is_held(tx) or tx in self.unfinished_commits or _run_on(states, item):
                 return
@@ -669,7 +642,7 @@ def _run_on(states: dict[AccountId, tuple[int, int]], item: CrossItem) -> int:
     legs = [(account, delta) for account, delta in _pairs(item.legs) if account in states]
     if any(states[account][1] + delta < 0 for account, delta in legs):
         return Status.INSUFFICIENT_FUNDS
-    for account, kind, value in _triples(item.conditions):
+    for account, kind, value in batched(item.conditions, 3):
         if account in states and kind == Condition.BALANCE_AT_LEAST and states[account][1] < value:
             return Status.INSUFFICIENT_FUNDS
         if account in states and kind == Condition.VERSION_EQUALS and states[account][0] != value:
@@ -707,10 +680,6 @@ def _pairs(flat: tuple[int, ...]) -> list[tuple[int, int]]:
     return list(zip(flat[::2], flat[1::2], strict=True))
 
 
-def _triples(conditions: tuple[int, ...]) -> list[tuple[int, int, int]]:
-    return [(account, kind, value) for account, kind, value in batched(conditions, 3)]
-
-
 def _is_well_formed(item: Item | CrossItem) -> bool:
     """Whether the transaction has 2–16 legs on distinct accounts, and its deltas sum to zero.
 
@@ -726,4 +695,4 @@ def _is_well_formed(item: Item | CrossItem) -> bool:
     if len(item.conditions) % 3 or len(item.conditions) // 3 > 16:  # each is (account, kind, value)
         return False
     kinds = (Condition.BALANCE_AT_LEAST, Condition.VERSION_EQUALS)
-    return all(account in accounts and kind in kinds for account, kind, _ in _triples(item.conditions))
+    return all(account in accounts and kind in kinds for account, kind, _ in batched(item.conditions, 3))

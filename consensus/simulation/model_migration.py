@@ -26,7 +26,7 @@ from consensus.protocol.messages.entries import (
 )
 from consensus.protocol.messages.migration import MovedAccount
 from consensus.protocol.types import AccountId, ClusterId, TxId
-from consensus.simulation.model_state import ModelState
+from consensus.simulation.model_state import ModelError, ModelState
 from consensus.simulation.whole_bank import AccountContents
 
 MoveEntry = (
@@ -194,7 +194,7 @@ class ModelMigration:
                 if outcome.is_fence:
                     verdict = bank.whole.fences.get((tx, outcome.slot))
                 if verdict is None or (outcome.status, outcome.slot, tuple(outcome.states)) != verdict:
-                    raise bank.error(
+                    raise ModelError(
                         f"{moved_session.id.hex()}:{number} migrated as {outcome}, but ended as {verdict}"
                     )
                 if number >= session.settled_below and number not in session.verdicts:
@@ -213,7 +213,7 @@ class ModelMigration:
             session = bank.sessions.get(tx.session)
             is_known = session and (tx.number < session.settled_below or tx.number in session.verdicts)
             if not is_known and tx.session not in bank.whole.forgotten_sessions:
-                raise bank.error(f"account {payer} arrives, and a late copy of {tx} would run again")
+                raise ModelError(f"account {payer} arrives, and a late copy of {tx} would run again")
 
     def _activate(self, batch_id: BatchId, changed_accounts: set[AccountId]) -> None:
         bank = self._bank
@@ -234,10 +234,7 @@ class ModelMigration:
             bank.total += account.balance
             self.epochs[account.id] = account.epoch + 1
             changed_accounts.add(account.id)
-            ownership_changes = bank.ownership_history.setdefault(
-                account.id, [(0, False)]
-            )  # (slot, is owned) pairs
-            ownership_changes.append((bank.slot, True))
+            bank.ownership_history.setdefault(account.id, [(0, False)]).append((bank.slot, True))
             # The history is indexed by version, so pad it for the versions that were created in other
             # clusters.
             history = bank.history.setdefault(account.id, [])

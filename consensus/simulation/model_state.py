@@ -7,6 +7,8 @@ replicas that lag behind.
 from bisect import bisect_right
 from typing import Final, NamedTuple
 
+import msgspec
+
 from consensus.protocol.messages.entries import CrossItem
 from consensus.protocol.types import (
     ACCOUNTS_MAX,
@@ -65,7 +67,6 @@ class Snapshot(NamedTuple):
 
     @classmethod
     def of(cls, held: dict[TxId, Held]) -> Snapshot:
-        """Derive locks and undo records from the prepared legs."""
         legs = [
             (account, tx, delta)
             for tx, attempt in held.items()
@@ -85,7 +86,7 @@ class ModelError(AssertionError):
     """The chosen entries break a rule of the bank."""
 
 
-class ModelSession:
+class ModelSession(msgspec.Struct):
     """A client's session in one cluster.
 
     The client has received the outcomes of all transactions numbered below ``settled_below``; ``verdicts``
@@ -93,16 +94,13 @@ class ModelSession:
     false if the session arrived with migrated accounts and the client has not opened it here.
     """
 
-    __slots__ = ("opened", "settled_below", "used", "verdicts")
+    used: Slot
+    opened: bool = True
+    settled_below: int = 0
+    verdicts: dict[int, Verdict] = {}
 
-    def __init__(self, slot: Slot, opened: bool = True) -> None:
-        self.opened = opened
-        self.settled_below = 0
-        self.used = slot
-        self.verdicts: dict[int, Verdict] = {}
-
-    def accepts(self, number: int) -> bool:
-        return self.opened and self.in_window(number)
+    def may_run(self, number: int) -> bool:
+        return self.opened and self.in_window(number) and number not in self.verdicts
 
     def in_window(self, number: int) -> bool:
         return self.settled_below <= number < self.settled_below + OPEN_SPAN
@@ -237,9 +235,6 @@ class ModelState:
         if stored_session is not None:
             stored_session.used = self.slot
         return stored_session
-
-    def error(self, text: str) -> ModelError:
-        return ModelError(text)
 
     def busy(self, legs: dict[AccountId, int]) -> bool:
         """Whether any account in ``legs`` is migrating, or is locked by a prepared transaction."""

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-import msgspec
+from msgspec.structs import replace
 
 from consensus.protocol.topology import Limits, Topology
 from consensus.simulation.config import Config, draw_config, topology_of
@@ -39,7 +39,7 @@ BATCH_BYTES_MIN: Final = 2_048
 
 def draw_run(seed: int, schedule: list[Fault] | None = None) -> Config:
     """The configuration for ``seed``, with one or more clusters. ``schedule`` replaces the random faults."""
-    config, replace = _draw_paying_run(seed, schedule), msgspec.structs.replace
+    config = _draw_paying_run(seed, schedule)
     if seed >= FIRST_OPENING_SEED and seed % 5 in (1, 2) and not config.habits.alone:
         share = SeededRandom(seed, "openings").pick((0.03, 0.15))
         config = replace(config, habits=replace(config.habits, openings=share))
@@ -51,7 +51,6 @@ def draw_run(seed: int, schedule: list[Fault] | None = None) -> Config:
 def _draw_paying_run(seed: int, schedule: list[Fault] | None) -> Config:
     if seed >= FIRST_STORMY_SEED and seed % 2 and not schedule:  # a stored schedule keeps its run
         return stormy_config(seed, schedule)
-    replace = msgspec.structs.replace
     if SeededRandom(seed, "several").chance(MULTI_CLUSTER_SHARE):
         config = cross_config(seed, schedule)
         habits = replace(config.habits, restarts=SeededRandom(seed, "restarts").pick(RESTART_PROBABILITIES))
@@ -78,7 +77,7 @@ def cross_config(seed: int, schedule: list[Fault] | None = None) -> Config:
     rng = SeededRandom(seed, "clusters")
     base_config = draw_config(seed, schedule=[])
     limits: Limits = base_config.topology.limits
-    limits = msgspec.structs.replace(limits, batch_bytes=max(BATCH_BYTES_MIN, limits.batch_bytes))
+    limits = replace(limits, batch_bytes=max(BATCH_BYTES_MIN, limits.batch_bytes))
     nodes_per_cluster = rng.pick((1, 3, 3, 3))
     if nodes_per_cluster == 3 and SeededRandom(seed, "five").chance(0.15):
         nodes_per_cluster = 5
@@ -102,8 +101,8 @@ def cross_config(seed: int, schedule: list[Fault] | None = None) -> Config:
     if schedule is None:
         schedule = draw_for_clusters(seed, topology, fault_kinds, gap_us, FAULTS_UNTIL_US)
     cross_cluster_share = rng.pick((0.3, 0.8))
-    client_habits = msgspec.structs.replace(base_config.habits, cross=cross_cluster_share)
-    return msgspec.structs.replace(
+    client_habits = replace(base_config.habits, cross=cross_cluster_share)
+    return replace(
         base_config,
         topology=topology,
         schedule=schedule,
@@ -114,7 +113,7 @@ def cross_config(seed: int, schedule: list[Fault] | None = None) -> Config:
 
 def _with_hubs(config: Config) -> Config:
     """In most runs, make many transfers with enough money meet at a few accounts, so that convoys form."""
-    replace, habits = msgspec.structs.replace, config.habits
+    habits = config.habits
     config = replace(config, had_convoys=True)
     if SeededRandom(config.seed, "hubs").chance(0.3):
         return config
@@ -126,7 +125,7 @@ def _with_hubs(config: Config) -> Config:
 
 
 def _with_large_moves(config: Config) -> Config:
-    replace, rng, small = msgspec.structs.replace, SeededRandom(config.seed, "large moves"), config.topology
+    rng, small = SeededRandom(config.seed, "large moves"), config.topology
     topology = topology_of(
         len(small.clusters[0].members),
         LARGE_MOVE_ACCOUNTS,

@@ -32,15 +32,12 @@ class Profile(msgspec.Struct, frozen=True):
 QUIET: Final = Profile()
 
 
-class Link:
-    __slots__ = ("cut", "delay_us", "draw", "loss")
-
-    def __init__(self, draw: Callable[[], float]) -> None:
-        self.draw = draw
-        """The link's random number generator. Every message consumes two numbers, even if it is lost."""
-        self.cut = False
-        self.delay_us = 0
-        self.loss = 0.0
+class Link(msgspec.Struct):
+    draw: Callable[[], float]
+    """The link's random number generator. Every message consumes two numbers, even if it is lost."""
+    cut: bool = False
+    delay_us: int = 0
+    loss: float = 0.0
 
 
 class Network:

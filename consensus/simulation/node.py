@@ -9,6 +9,8 @@ It handles the replica's outputs by the same rules as a real node:
 
 from typing import Any, Final, NamedTuple
 
+import msgspec
+
 from consensus.core.replica.recovery import Rebuilt, rebuild
 from consensus.core.replica.replica import Replica
 from consensus.core.scheduler.scheduler import Scheduler
@@ -34,19 +36,16 @@ PPM: Final = 1_000_000
 FAR_US = 1 << 60
 
 
-class Clock:
+class Clock(msgspec.Struct):
     """A node's clock, ``drift_ppm`` too fast. *World time* is the simulator's; *local time* is this clock's.
 
     The replica sees only local time, which is monotonic like a real CLOCK_MONOTONIC.
     """
 
-    __slots__ = ("drift_ppm", "offset_us", "paused_until_us")
-
-    def __init__(self, offset_us: int = 0, drift_ppm: int = 0) -> None:
-        self.offset_us = offset_us
-        self.drift_ppm = drift_ppm
-        self.paused_until_us = 0
-        """World time until which the process is paused, as by SIGSTOP or an overloaded host."""
+    offset_us: int = 0
+    drift_ppm: int = 0
+    paused_until_us: int = 0
+    """World time until which the process is paused, as by SIGSTOP or an overloaded host."""
 
     def local(self, world_us: int) -> int:
         return self.offset_us + world_us * (PPM + self.drift_ppm) // PPM

@@ -265,13 +265,12 @@ def run_seed(
             scenario=scenario,
             event=failed_world.events,
         )
-    trace_hash = world.trace_hash
     return Run(
         seed,
         len(world.nodes),
         world.steps,
         seconds,
-        trace_hash,
+        world.trace_hash,
         coverage(world),
         other_event_counts(world),
         failure,

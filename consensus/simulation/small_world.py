@@ -12,6 +12,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final, NamedTuple, Protocol
 
+from consensus.core.paxos.log import Log
 from consensus.core.paxos.paxos import Phase
 from consensus.core.replica.recovery import rebuild
 from consensus.core.replica.replica import Replica
@@ -73,6 +74,7 @@ class NodeSnapshot:
 
     def __init__(self, run: ReplicaDriver, budget: Budget, disk: bool) -> None:
         replica = run.replica
+        entries = _entry_by_slot(replica.acceptor.log)
         self.node = run.node
         self.inputs = tuple(run.inputs)
         self.records = run.records_at_start
@@ -81,25 +83,23 @@ class NodeSnapshot:
         self.promised = replica.acceptor.promised
         self.leads = replica.leads
         self.watermark = replica.acceptor.log.watermark
-        self.accepted = {slot: entry.ballot for slot, entry in _entry_by_slot(replica).items()}
+        self.accepted = {slot: entry.ballot for slot, entry in entries.items()}
         self.preparing = replica.election.ballot if replica.election.phase is Phase.PREPARE else None
         """The ballot for which this node is collecting promises, if any."""
         self.promises = frozenset(replica.election.promises) if self.preparing else frozenset()
         """The nodes that have promised the ballot for which this node is campaigning; empty if it is not."""
         leader = replica.leader
         self.ballot = leader.ballot if leader is not None else None
-        self.counting: dict[Slot, frozenset[NodeId]] = {}
-        """The slots whose votes this leader is still counting, each with the nodes that accepted it."""
-        if leader is not None:
-            self.counting = {
-                slot: frozenset(proposal.accepted_by) for slot, proposal in leader.in_flight.items()
-            }
         self.may_commit = replica.leader is not None and replica.leader.commit_due_us > 0
         """Whether this node leads, and has yet to announce that some slots are chosen."""
         self.may_campaign = replica.leader is None
-        self.chosen = {slot: entry.value for slot, entry in _entry_by_slot(replica).items() if entry.chosen}
-        for slot in self.chosen:
-            self.counting.pop(slot, None)
+        self.chosen = {slot: entry.value for slot, entry in entries.items() if entry.chosen}
+        self.counting = {
+            slot: frozenset(proposal.accepted_by)
+            for slot, proposal in (leader.in_flight.items() if leader is not None else ())
+            if slot not in self.chosen
+        }
+        """The slots whose votes this leader is still counting, each with the nodes that accepted it."""
         disk_key = _disk_key(run.records, replica.topology, run.node) if disk else None
         self.key = (run.node, budget, _memory_key(replica), disk_key)
 
@@ -251,17 +251,19 @@ def _searched_messages(sends: list[Send]) -> list[tuple[NodeId, Message]]:
 # --- keys ----------------------------------------------------------------------------------
 
 
-def _entry_by_slot(replica: Replica) -> dict[Slot, Any]:
-    log = replica.acceptor.log
+def _entry_by_slot(log: Log) -> dict[Slot, Any]:
     slots = range(log.truncated + 1, log.last + 1)
     return {slot: entry for slot in slots if (entry := log.get(slot)) is not None}
 
 
+def _log_key(log: Log) -> tuple[Any, ...]:
+    entries = _entry_by_slot(log).items()
+    return log.watermark, tuple((slot, entry.ballot, entry.chosen, entry.value) for slot, entry in entries)
+
+
 def _memory_key(replica: Replica) -> tuple[Any, ...]:
     acceptor, election, leader, catchup = replica.acceptor, replica.election, replica.leader, replica.catchup
-    entries = _entry_by_slot(replica)
-    chosen_slots = {slot for slot, entry in entries.items() if entry.chosen}
-    log_key = tuple((slot, entry.ballot, entry.chosen, entry.value) for slot, entry in entries.items())
+    chosen_slots = {slot for slot, entry in _entry_by_slot(acceptor.log).items() if entry.chosen}
     election_key = None
     if election.phase is not Phase.IDLE:
         promises = tuple(
@@ -280,8 +282,7 @@ def _memory_key(replica: Replica) -> tuple[Any, ...]:
     catchup_key = (catchup.target, catchup.source, catchup.needs_state_transfer) if catchup.retry_us else None
     return (
         acceptor.promised,
-        acceptor.log.watermark,
-        log_key,
+        _log_key(acceptor.log),
         election_key,
         leader_key,
         catchup_key,
@@ -295,14 +296,7 @@ def _disk_key(records: tuple[Record, ...], topology: Topology, node: NodeId) -> 
         topology,
         topology.cluster_by_node[node],
     )
-    log = recovered.log
-    entries = [
-        (slot, entry)
-        for slot in range(log.truncated + 1, log.last + 1)
-        if (entry := log.get(slot)) is not None
-    ]
-    log_key = tuple((slot, entry.ballot, entry.chosen, entry.value) for slot, entry in entries)
-    return (recovered.promised, log.watermark, log_key)
+    return recovered.promised, _log_key(recovered.log)
 
 
 class ViolationError(Exception): ...

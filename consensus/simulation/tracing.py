@@ -217,14 +217,8 @@ class Tracer:
         """
         if type(message) in _UNTRACED:
             return
-        fields = {
-            "mid": _message_id(source, to, number),
-            "n": source,
-            "to": to,
-            "bytes": size_bytes,
-            "why": why,
-        }
-        fields["m"] = TRACED_NAMES[type(message)]
+        mid, name = _message_id(source, to, number), TRACED_NAMES[type(message)]
+        fields = {"mid": mid, "n": source, "to": to, "bytes": size_bytes, "why": why, "m": name}
         rows = getattr(message, "rows", ()) if isinstance(message, txn.TxnMessage) else ()
         tx_ids = [str(TxId(row.session, row.number)) for row in islice(rows, TX_MAX)]
         subjects = [{"tx": tx} for tx in tx_ids] or list(batch_fields(message).values())
@@ -252,9 +246,10 @@ class Tracer:
             return self._write_event(node, kind, fields, ts)
 
         others = tuple(member for member in self._cluster_by_node[node].members if member != node)
-        self._slot_traces[node] = SlotTrace(node, others, write, _ignore_dropped, self)
+        # The rate limits are the same as on a real node, but the events that they drop are not counted.
+        self._slot_traces[node] = SlotTrace(node, others, write, lambda min_level: None, self)
         self._slot_traces[node].set_watcher_level(_TRACE_LEVEL)
-        self._election_traces[node] = ElectionTrace(node, write, _ignore_dropped, self)
+        self._election_traces[node] = ElectionTrace(node, write, lambda min_level: None, self)
 
     def _write_statuses(self, reporters: Iterable[SimNode]) -> None:
         nodes: dict[str, Any] = {}
@@ -281,13 +276,6 @@ class Tracer:
 
 def _message_id(source: NodeId, to: NodeId, number: int) -> str:
     return f"{CONNECTION}.{source}.{to}.{number}"
-
-
-def _ignore_dropped(min_level: int) -> None:
-    """Callback for an event that a rate limit drops. It does nothing, so drops are not counted.
-
-    The rate limits are the same as on a real node.
-    """
 
 
 @contextmanager

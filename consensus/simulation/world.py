@@ -126,15 +126,8 @@ class World:
                 offset_us=rng.below(1 << 40), drift_ppm=rng.between(-config.drift_ppm, config.drift_ppm)
             )
             disk = Disk(config.seed, member, config.segment_bytes)
-            node = SimNode(
-                config.seed,
-                member,
-                config.topology,
-                disk,
-                clock,
-                checker,
-                Scheduler if config.has_convoys else WaitDie,
-            )
+            policy = Scheduler if config.has_convoys else WaitDie
+            node = SimNode(config.seed, member, config.topology, disk, clock, checker, policy)
             self.nodes[member] = node
             self._disk_rngs[member] = SeededRandom(config.seed, "sync", member)
             self._timer_rngs[member] = SeededRandom(config.seed, "timer", member)
@@ -282,9 +275,7 @@ class World:
 
     def _end_turn(self, argument: tuple[SimNode, int]) -> None:
         node, life = argument
-        if not self._can_run(node, life, self._end_turn, argument):
-            return
-        if node.inbox:
+        if self._can_run(node, life, self._end_turn, argument) and node.inbox:
             inputs, node.inbox = node.inbox, []
             self.step(node, InputGroup(inputs))
 
@@ -433,9 +424,8 @@ class World:
 
     def _checkpoint_done(self, argument: tuple[SimNode, int, Input]) -> None:
         node, life, completion = argument
-        if not self._can_run(node, life, self._checkpoint_done, argument):
-            return
-        self.step(node, completion)
+        if self._can_run(node, life, self._checkpoint_done, argument):
+            self.step(node, completion)
 
     def boot(self, node: SimNode) -> None:
         if node.replica is None:
@@ -482,9 +472,8 @@ class World:
 
     def _disconnect(self, argument: tuple[SimNode, int, int]) -> None:
         node, life, connection = argument
-        if not self._can_run(node, life, self._disconnect, argument):
-            return
-        self.step(node, Disconnected(connection))
+        if self._can_run(node, life, self._disconnect, argument):
+            self.step(node, Disconnected(connection))
 
     def _tick(self, client: SimClient) -> None:
         if self._is_idle:
@@ -497,11 +486,8 @@ class World:
         if not has_finished:
             self.push(self.now_us + wait_us, self._tick, client)
 
-    def _tick_once(self, client: SimClient) -> None:
-        """Run an extra tick after a reply, without scheduling the next tick."""
-        self.hurry(client)
-
     def hurry(self, client: SimClient) -> None:
+        """Run an extra tick, without scheduling the next one."""
         if not self._is_idle:
             frames, _ = client.tick(self.now_us)
             self._send_frames(client, frames)
@@ -540,7 +526,7 @@ class World:
         if needs_tick:
             # Two nodes that name each other as the leader would otherwise multiply a client's requests.
             wait_us = -self.now_us % STORMY_TICK_US if self.storms is not None else 0
-            self.push(self.now_us + wait_us, self._tick_once, client)
+            self.push(self.now_us + wait_us, self.hurry, client)
 
     # --- faults, audits and migrations -------------------------------------------------
 

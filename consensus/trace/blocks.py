@@ -381,14 +381,8 @@ def _load_or_build_blocks(path: Path, size: int, mtime_ns: int) -> tuple[Block, 
         )
     blocks = _read_blocks(path)
     if all(block.place.inflate is None for block in blocks):
-        index_file.save(
-            path,
-            file_stamp,
-            [
-                (block.place.offset, block.start, block.keyframe, block.lines, block.digest)
-                for block in blocks
-            ],
-        )
+        rows = [(each.place.offset, each.start, each.keyframe, each.lines, each.digest) for each in blocks]
+        index_file.save(path, file_stamp, rows)
     return tuple(blocks)
 
 

@@ -9,6 +9,7 @@ import msgspec
 
 from consensus.trace.events import FAULT_STATES, JUDGED, TraceEvent
 from consensus.trace.reader import Recording
+from consensus.trace.transactions import clusters_of
 from consensus.wording import counted
 
 FAULT_KINDS: Final = frozenset((*FAULT_STATES, "link.cut"))
@@ -104,9 +105,7 @@ def _category(event: Mapping[str, Any]) -> str:
 
 
 def _all_reported_at(recording: Recording, start_ts: int) -> int:
-    unreported_nodes = {
-        node for cluster in recording.header["topology"]["clusters"] for node in cluster["nodes"]
-    }
+    unreported_nodes = set(clusters_of(recording.header))
     if recording.header["truncated"]:
         return start_ts  # the recording's beginning was deleted, so it starts with a snapshot of the state
     for event in islice(recording.events(), STARTUP_EVENTS_MAX):

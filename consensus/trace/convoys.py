@@ -8,6 +8,8 @@ the convoy's: the vote, the decision, and the lock and the outcome at the partic
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+import msgspec
+
 from consensus.trace.events import TraceEvent
 from consensus.trace.transactions import CONVOY_KINDS, is_convoy
 
@@ -60,10 +62,9 @@ class _Member:
         return self.has_outcome or not is_abort
 
 
-class _Convoy:
-    def __init__(self) -> None:
-        self.steps: list[TraceEvent] = []
-        self.members: dict[str, _Member] = {}
+class _Convoy(msgspec.Struct):
+    steps: list[TraceEvent] = []
+    members: dict[str, _Member] = {}
 
 
 class MemberSteps:

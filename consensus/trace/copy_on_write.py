@@ -23,22 +23,13 @@ class CopyOnWrite:
         self._copies: dict[int, Any] = {}
 
     def part(self, name: str) -> Any:
-        value = self.state[name]
-        if id(value) not in self._copies:
-            value = value.copy()
-            self.state[name] = value
-            self._copies[id(value)] = value
-        return value
+        return self.writable_child(self.state, name)
 
     def entry(self, name: str, key: str) -> dict[str, Any] | None:
-        value = self.state[name].get(key)
-        if value is None:
-            return None
-        if id(value) not in self._copies:
-            value = value.copy()
-            self._copies[id(value)] = value
-            self.part(name)[key] = value
-        return value  # type: ignore[no-any-return]
+        value: dict[str, Any] | None = self.state[name].get(key)
+        if value is not None and id(value) not in self._copies:
+            value = self.writable_child(self.part(name), key)
+        return value
 
     def item(self, name: str, index: int) -> dict[str, Any]:
         return self.writable_child(self.part(name), index)  # type: ignore[no-any-return]

@@ -22,6 +22,7 @@ from typing import Any, Final
 from consensus.trace.copy_on_write import State
 from consensus.trace.events import FAULT_STATES, RETURN_KINDS, TraceEvent, node_names
 from consensus.trace.narrate import narrate
+from consensus.trace.transactions import clusters_of
 
 LANES: Final = 40
 """Maximum number of activity lanes per node. If all are busy, further activities overlap in the last one."""
@@ -53,18 +54,14 @@ def export(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) -
 _encode_json: Final = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False).encode
 
 
-class _Lanes:
-    def __init__(self) -> None:
-        self._busy_until_by_lane: list[int] = []
-
-    def assign(self, start_ts: int, end_ts: int) -> int:
-        for lane, busy_until in enumerate(self._busy_until_by_lane):
-            if busy_until <= start_ts:
-                self._busy_until_by_lane[lane] = end_ts
-                return lane
-        if len(self._busy_until_by_lane) < LANES:
-            self._busy_until_by_lane.append(end_ts)
-        return len(self._busy_until_by_lane) - 1
+def _assign_lane(busy_until_by_lane: list[int], start_ts: int, end_ts: int) -> int:
+    for lane, busy_until in enumerate(busy_until_by_lane):
+        if busy_until <= start_ts:
+            busy_until_by_lane[lane] = end_ts
+            return lane
+    if len(busy_until_by_lane) < LANES:
+        busy_until_by_lane.append(end_ts)
+    return len(busy_until_by_lane) - 1
 
 
 class _Writer:
@@ -72,12 +69,10 @@ class _Writer:
         self.metadata = {name: header[name] for name in ("run", "src", "sha", "seed")}
         self._recording_start_ts = int(header["t0"])
         self._topology = header["topology"]
-        self._cluster_of = {
-            node: cluster["id"] for cluster in self._topology["clusters"] for node in cluster["nodes"]
-        }
+        self._cluster_of = clusters_of(header)
         self._node_names = node_names(header)
         self._latest_ts = max(self._recording_start_ts, int(state["ts"]))
-        self._lanes: dict[int, _Lanes] = {}
+        self._lanes: dict[int, list[int]] = {}
         self._named_threads: set[tuple[int, int]] = set()
         self._leader_terms: dict[int, tuple[int, list[int], int]] = {
             int(key): (cluster["leader"], cluster["ballot"], self._latest_ts)
@@ -95,7 +90,7 @@ class _Writer:
         self._accept_events: dict[tuple[int, int], TraceEvent] = {}  # by (node, slot)
         self._submit_events: dict[str, TraceEvent] = {}  # by transaction
         self._lock_events: dict[tuple[int, str], TraceEvent] = {}  # by (node, transaction)
-        self._handlers: dict[str, Callable[[TraceEvent], Iterator[Row]]] = {
+        self._handlers: dict[str, Callable[[TraceEvent], Iterator[Row] | None]] = {
             "agg": self._on_counts,
             "msg.send": self._on_message,
             "msg.recv": self._on_message,
@@ -123,7 +118,7 @@ class _Writer:
             self._latest_ts = max(self._latest_ts, event["ts"])
             handler = self._handlers.get(event["k"])
             if handler is not None:
-                yield from handler(event)
+                yield from handler(event) or ()
             if event["k"] in _INSTANT_KINDS:
                 sentence = narrate(event) or event["k"]
                 # s="t" limits the marker's scope to its thread.
@@ -159,7 +154,7 @@ class _Writer:
             yield self._metadata_row(pid, tid, "thread_sort_index", sort_index=tid)
 
     def _slice(self, node: int, start_ts: int, end_ts: int, name: str, **extra_fields: Any) -> Iterator[Row]:
-        lane = 1 + self._lanes.setdefault(node, _Lanes()).assign(start_ts, end_ts)
+        lane = 1 + _assign_lane(self._lanes.setdefault(node, []), start_ts, end_ts)
         yield from self._declare_thread(node, lane, f"{self._node_name(node)} work")
         yield self._row("X", node, lane, start_ts, name, dur=max(1, end_ts - start_ts), **extra_fields)
 
@@ -191,9 +186,8 @@ class _Writer:
         label, start_ts = self._downtimes.pop(node)
         yield from self._slice(node, start_ts, end_ts, label, cat="fault")
 
-    def _on_accepted(self, event: TraceEvent) -> Iterator[Row]:
+    def _on_accepted(self, event: TraceEvent) -> None:
         self._accept_events[event["n"], event["s"]] = event
-        yield from ()  # no rows, but every handler is a generator
 
     def _on_applied(self, event: TraceEvent) -> Iterator[Row]:
         accept_event = self._accept_events.pop((event["n"], event["s"]), None)
@@ -207,12 +201,11 @@ class _Writer:
         name = f"slot {event['s']}"
         yield from self._slice(event["n"], accept_event["ts"], event["ts"], name, cat="slot", args=args)
 
-    def _on_submit_or_lock(self, event: TraceEvent) -> Iterator[Row]:
+    def _on_submit_or_lock(self, event: TraceEvent) -> None:
         if event["k"] == "tx.submit":
             self._submit_events.setdefault(event["tx"], event)
         elif "convoy" not in event:  # a convoy's slice stands for its members
             self._lock_events.setdefault((event["n"], event["tx"]), event)
-        yield from ()  # no rows, but every handler is a generator
 
     def _on_tx_apply(self, event: TraceEvent) -> Iterator[Row]:
         lock_event = self._lock_events.pop((event["n"], event["tx"]), None)

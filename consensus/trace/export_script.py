@@ -217,14 +217,11 @@ def testset(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) 
     live_cell = _live_nodes_cell(nodes, down_nodes)
     command_cells: list[str] = []
     comments: list[str] = []
-    has_written_a_set = False
     for act in acts(events):
         if act.name == "reset":
             if command_cells:
-                yield from _set_lines(
-                    set_number, live_cell, command_cells, with_header_row=not has_written_a_set
-                )
-                has_written_a_set, set_number, command_cells = True, set_number + 1, []
+                yield from _set_lines(set_number, live_cell, command_cells)
+                set_number, command_cells = set_number + 1, []
             live_cell = _live_nodes_cell(nodes, down_nodes)
         elif act.name == "transfer":
             command_cells.append(f'"({act.args["from"]}, {act.args["to"]}, {act.args["amt"]})"')
@@ -242,10 +239,10 @@ def testset(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) 
                 command_cells.append(f"R(n{node})")
                 down_nodes.discard(node)
     if command_cells:
-        yield from _set_lines(set_number, live_cell, command_cells, with_header_row=not has_written_a_set)
-    elif comments and not has_written_a_set:
+        yield from _set_lines(set_number, live_cell, command_cells)
+    elif comments and set_number == 1:
         raise TraceError("a test set holds only transfers between two accounts; export this section as rest")
-    elif not has_written_a_set:
+    elif set_number == 1:
         raise _nothing_to_export()
     yield from comments
 
@@ -258,10 +255,8 @@ def _live_nodes_cell(nodes: list[int], down_nodes: set[int]) -> str:
     return f'"[{names}]"'
 
 
-def _set_lines(
-    set_number: int, live_cell: str, command_cells: list[str], *, with_header_row: bool
-) -> Iterator[str]:
-    if with_header_row:
+def _set_lines(set_number: int, live_cell: str, command_cells: list[str]) -> Iterator[str]:
+    if set_number == 1:
         yield "Set Number,Transactions,Live Nodes\n"
     yield f"{set_number},{command_cells[0]},{live_cell}\n"
     yield from (f",{cell},\n" for cell in command_cells[1:])

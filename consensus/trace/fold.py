@@ -92,7 +92,6 @@ def fold(state: State, event: TraceEvent) -> State:
 
 
 def fold_all(state: State, events: Iterable[TraceEvent]) -> State:
-    """The state after all of ``events``, in order."""
     # A state without "heat" comes from a keyframe of an earlier release, so add the fields that it lacks.
     draft = CopyOnWrite(state if "heat" in state else {**empty(), **state})
     for event in events:
@@ -273,9 +272,7 @@ def _on_chosen(draft: CopyOnWrite, event: TraceEvent) -> None:
 def _raise_watermark(draft: CopyOnWrite, cluster_id: int, slot: int) -> None:
     cluster = draft.state["clusters"].get(str(cluster_id))
     if cluster is not None and slot > cluster["watermark"]:
-        writable_cluster = draft.entry("clusters", str(cluster_id))
-        assert writable_cluster is not None
-        writable_cluster["watermark"] = slot
+        draft.writable_child(draft.part("clusters"), str(cluster_id))["watermark"] = slot
 
 
 _NODE_STATE_AFTER: Final = FAULT_STATES | dict.fromkeys(RETURN_KINDS, "up")
@@ -315,7 +312,7 @@ def _update_status(draft: CopyOnWrite, node_key: str, status: dict[str, Any], ts
     if node is None:
         return
     for name in COPIED_STATUS:
-        if name in status and status[name] is not None:
+        if status.get(name) is not None:
             node[name] = list(status[name]) if name == "ballot" else status[name]
     # A late status must not mark a stopped process as up; only node.up does that.
     if "state" in status and node["up"] in ("unknown", *REPORTED_STATES):

@@ -81,7 +81,6 @@ def on_map_opened(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 
 def _set_owners(draft: CopyOnWrite, event: TraceEvent, cluster: int) -> None:
-    """Set the owner of an event's accounts to ``cluster``."""
     epochs = event.get("epochs", ())
     for index, account in enumerate(event["accounts"]):
         _set_owner(draft, account, cluster, epochs[index] if index < len(epochs) else 0)
@@ -133,8 +132,7 @@ def on_migration(draft: CopyOnWrite, event: TraceEvent) -> None:
             "ts": 0,
         }
         draft.push("plans", new_plan, PLANS_MAX)
-        index = len(plans) - 1
-    plan = draft.writable_child(plans, index)
+    plan = draft.item("plans", index)
     if plan["state"] not in ("done", "aborted"):
         plan["state"] = PLAN_STATE_AFTER[event["k"]] if is_about_whole_plan(event) else "running"
     plan["ts"] = event["ts"]
@@ -158,8 +156,7 @@ def _record_batch(draft: CopyOnWrite, event: TraceEvent) -> None:
             "accounts": list(event["accounts"][:ACCOUNTS_MAX]), "is": "", "ts": 0,
         }  # fmt: skip
         draft.push("moves", new_batch, BATCHES_MAX)
-        index = len(batches) - 1
-    batch = draft.writable_child(batches, index)
+    batch = draft.item("moves", index)
     batch["is"], batch["ts"] = BATCH_STATE_AFTER[event["k"]], event["ts"]
 
 

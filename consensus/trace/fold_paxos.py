@@ -40,7 +40,6 @@ _OPTIONAL_MESSAGE_FIELDS: Final = ("w", "again", "first", "last", "granted", "bo
 
 
 def empty_cluster_state() -> dict[str, Any]:
-    """The state of a cluster before anything is known."""
     return {"slots": [], "views": [], "messages": [], "elections": [], "pace": []}
 
 
@@ -76,8 +75,11 @@ def _sorted_entry(
 # --- slots -----------------------------------------------------------------------------------------
 
 
-def _slot_entry(draft: CopyOnWrite, paxos: dict[str, Any], event: TraceEvent) -> dict[str, Any] | None:
+def _slot_entry(draft: CopyOnWrite, event: TraceEvent) -> dict[str, Any] | None:
     """Find or create the entry of the event's slot in the list of recent slots, for changing it."""
+    paxos = _cluster_state(draft, event.get("n", 0))
+    if paxos is None:
+        return None
     fresh = {
         "s": event["s"],
         "b": [0, 0],
@@ -104,8 +106,7 @@ def _writable_slot_at_node(draft: CopyOnWrite, entry: dict[str, Any], node: int)
 
 def on_slot_accepted(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Handle ``paxos.accepted``: record that a node accepted a slot, and in which ballot."""
-    paxos = _cluster_state(draft, event["n"])
-    entry = _slot_entry(draft, paxos, event) if paxos is not None else None
+    entry = _slot_entry(draft, event)
     if entry is None:
         return
     slot_at_node = _writable_slot_at_node(draft, entry, event["n"])
@@ -142,8 +143,7 @@ def mark_slots_up_to(draft: CopyOnWrite, node: int, slot: int, field: str, ts: i
 
 def on_slot_applied(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Handle ``paxos.applied``: record the slot's contents, and mark slots up to it as applied."""
-    paxos = _cluster_state(draft, event["n"])
-    entry = _slot_entry(draft, paxos, event) if paxos is not None else None
+    entry = _slot_entry(draft, event)
     if entry is not None and "has" in event:
         entry["has"], entry["count"] = list(event["has"]), event.get("count", 0)
         if "value" in event:
@@ -153,8 +153,7 @@ def on_slot_applied(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 def add_transaction_to_slot(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Handle ``tx.apply`` and ``tx.lock``: add the transaction to its slot."""
-    paxos = _cluster_state(draft, event.get("n", 0)) if "s" in event else None
-    entry = _slot_entry(draft, paxos, event) if paxos is not None else None
+    entry = _slot_entry(draft, event) if "s" in event else None
     if entry is not None and event["tx"] not in entry["tx"] and len(entry["tx"]) < SLOT_TX_MAX:
         entry["tx"] = [*entry["tx"], event["tx"]]
 
@@ -244,7 +243,6 @@ def on_message_event(draft: CopyOnWrite, event: TraceEvent) -> None:
         messages.append(new_entry)
         if len(messages) > MESSAGES_MAX:
             del messages[0]
-        index = len(messages) - 1
     entry = draft.writable_child(messages, index)
     if event["k"] == "msg.recv":
         entry["got"] = event["ts"]

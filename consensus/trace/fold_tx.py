@@ -22,19 +22,12 @@ APPLIED_MAX: Final = 16
 _AMBIENT_ID_PREFIX: Final = AMBIENT_PREFIX.hex()
 
 
-def _index_of_transaction(draft: CopyOnWrite, tx: str) -> int:
-    entries = draft.state["tx"]
-    for index in range(len(entries) - 1, -1, -1):
-        if entries[index]["id"] == tx:
-            return index
-    return -1
-
-
 def _transaction_entry(draft: CopyOnWrite, event: TraceEvent) -> dict[str, Any]:
     """Find or create the entry of the event's transaction. The caller may change the entry."""
-    index = _index_of_transaction(draft, event["tx"])
-    if index >= 0:
-        return draft.item("tx", index)
+    entries = draft.state["tx"]
+    for index in reversed(range(len(entries))):
+        if entries[index]["id"] == event["tx"]:
+            return draft.item("tx", index)
     if event["tx"].startswith(_AMBIENT_ID_PREFIX):
         _make_room_for_ambient(draft)
     new_entry = {
@@ -54,7 +47,7 @@ def _transaction_entry(draft: CopyOnWrite, event: TraceEvent) -> dict[str, Any]:
         "q": 0,  # the order number of one of the transaction's events
     }
     draft.push("tx", new_entry, TRANSACTIONS_MAX)
-    return draft.item("tx", len(draft.state["tx"]) - 1)
+    return draft.item("tx", -1)
 
 
 def _make_room_for_ambient(draft: CopyOnWrite) -> None:

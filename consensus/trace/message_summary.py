@@ -86,11 +86,6 @@ def _summarize_promise(message: paxos.Promise) -> _Summary:
     return (message.ballot, 0, message.watermark, {"again": unchosen_slots or None})
 
 
-def _summarize_new_view(message: paxos.NewViewNotice) -> _Summary:
-    reproposed_range = {"first": message.first, "last": message.last}
-    return (message.ballot, 0, message.watermark, reproposed_range)
-
-
 def _summarize_chosen(message: paxos.Chosen) -> _Summary:
     slots = (
         {"first": message.entries[0].slot, "last": message.entries[-1].slot}
@@ -98,10 +93,6 @@ def _summarize_chosen(message: paxos.Chosen) -> _Summary:
         else {"checkpoint": message.checkpoint or None}
     )
     return (Ballot(0, 0), 0, message.watermark, slots)
-
-
-def _summarize_chunk(message: paxos.StateChunk) -> _Summary:
-    return (Ballot(0, 0), 0, message.slot, {"chunk": message.index, "done": message.last})
 
 
 _SLOT_SUMMARIZERS: Final[dict[type[Message], Callable[[Any], _Summary]]] = {
@@ -116,13 +107,13 @@ _ELECTION_SUMMARIZERS: Final[dict[type[Message], Callable[[Any], _Summary]]] = {
     paxos.PreVoteReply: lambda m: (m.ballot, 0, 0, {"granted": m.granted}),
     paxos.Prepare: lambda m: (m.ballot, 0, m.watermark, _NO_MORE),
     paxos.Promise: _summarize_promise,
-    paxos.NewViewNotice: _summarize_new_view,
+    paxos.NewViewNotice: lambda m: (m.ballot, 0, m.watermark, {"first": m.first, "last": m.last}),
     paxos.Nack: lambda m: (m.ballot, 0, 0, _NO_MORE),
     # Catching up is as rare as an election, and is traced like one. Only the answer has a watermark.
     paxos.Fetch: lambda m: (Ballot(0, 0), 0, 0, {"first": m.first, "last": m.last}),
     paxos.Chosen: _summarize_chosen,
     paxos.StateRequest: lambda m: (Ballot(0, 0), 0, 0, {"chunk": m.index}),
-    paxos.StateChunk: _summarize_chunk,
+    paxos.StateChunk: lambda m: (Ballot(0, 0), 0, m.slot, {"chunk": m.index, "done": m.last}),
 }
 _SUMMARIZERS: Final = {**_SLOT_SUMMARIZERS, **_ELECTION_SUMMARIZERS}
 _NAMES: Final[dict[type[Message], str]] = {**TRACED_NAMES, AcceptHead: TRACED_NAMES[paxos.Accept]}

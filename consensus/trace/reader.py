@@ -200,10 +200,7 @@ class Recording:
                     yield raw + b"\n"
 
     def span(self) -> tuple[int, int, int, int]:
-        """Return (first time, last time, first order number, last order number).
-
-        The times are in UTC microseconds.
-        """
+        """The first and the last time (UTC microseconds), then the first and the last order number."""
         first_line = next(self.lines(), None)
         end_position = blocks.end_of(self._paths[-1])
         if first_line is not None and self.header["truncated"]:
@@ -215,13 +212,8 @@ class Recording:
 
     def stamp(self) -> tuple[str, str, int, int]:
         """A cache key that changes whenever the recording grows or loses its oldest file."""
-        newest_file_stat = self._paths[-1].stat()
-        return (
-            self._paths[0].name,
-            self._paths[-1].name,
-            newest_file_stat.st_size,
-            newest_file_stat.st_mtime_ns,
-        )
+        stat = self._paths[-1].stat()
+        return self._paths[0].name, self._paths[-1].name, stat.st_size, stat.st_mtime_ns
 
 
 _decode: Final = msgspec.json.Decoder(dict[str, Any]).decode

@@ -33,7 +33,6 @@ It is enough for a lecture: with a page open, the default bank records up to 1.4
 KEYFRAME_EVENTS: Final = 5_000
 """Number of events between two keyframes. A reader replays at most this many events after a seek."""
 
-_encode: Final = msgspec.json.Encoder().encode
 _encode_lines: Final = msgspec.json.Encoder().encode_lines
 
 
@@ -124,7 +123,7 @@ class Recorder:
     def _start_segment_or_keyframe_if_due(self) -> None:
         """Start a new segment if this one is full. Otherwise, write a keyframe if one is due."""
         if self._bytes_in_segment >= self._segment_bytes:
-            self._close_segment()
+            self.close()
             # Compute the finished segment's digest (a stored summary) now. With the digest, a reader can find
             # events of rare kinds without reading the segment.
             blocks.digest_of(blocks.Block(self.folder / _segment_name(self._segment_number)))
@@ -154,10 +153,11 @@ class Recorder:
 
     def close(self) -> None:
         """Finish the last segment. Further writes are an error; a second call does nothing."""
-        self._close_segment()
+        self._open_files.close()
+        self._file = None
 
     def _write_line(self, value: Any) -> None:
-        self._append(_encode(value) + b"\n")
+        self._append(lines_of([value]))
 
     def _flush(self) -> None:
         if self._file is not None:
@@ -187,10 +187,6 @@ class Recorder:
         clusters = [{key: c[key] for key in described if key in c} for c in self.state["clusters"].values()]
         self._write_line(self._header | {"topology": {"clusters": clusters}})
         self._write_keyframe()
-
-    def _close_segment(self) -> None:
-        self._open_files.close()
-        self._file = None
 
     def _drop_oldest_segments(self) -> bool:
         """Drop the oldest segments until the rest fit the limit.

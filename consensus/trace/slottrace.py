@@ -17,6 +17,8 @@ Each recorded event gets a number. A later event names its cause by that number,
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, Protocol
 
+import msgspec
+
 from consensus.protocol import codec
 from consensus.protocol.messages.base import Message
 from consensus.protocol.types import NodeId, Slot
@@ -78,40 +80,28 @@ def _is_slot_message(message: Message | bytes) -> bool:
     return message[1] in SLOT_TAGS if isinstance(message, bytes) else type(message) in SLOT_KINDS
 
 
-class OpenSlot:
+class OpenSlot(msgspec.Struct):
     """A log slot that is being traced. Keeps its events' numbers, so that later events can name a cause."""
 
-    __slots__ = (
-        "accept_received_event",
-        "accepted",
-        "applied",
-        "chosen",
-        "chosen_by",
-        "min_level",
-        "outstanding_messages",
-        "until_s",
-    )
+    min_level: int
+    """The lowest level of detail at which a subscriber of the trace receives this slot's events."""
+    until_s: float
+    """The time on the steady clock at which the slot expires and is closed."""
+    accept_received_event: int = 0
+    chosen_by: int = 0
+    """The number of the trace event to name as the cause when this node learns that the slot is chosen.
 
-    def __init__(self, least: int, until_s: float) -> None:
-        self.min_level = least
-        """The lowest level of detail at which a subscriber of the trace receives this slot's events."""
-        self.until_s = until_s
-        """The time on the steady clock at which the slot expires and is closed."""
-        self.accept_received_event = 0
-        self.chosen_by = 0
-        """The number of the trace event to name as the cause when this node learns that the slot is chosen.
+    That event is the arrival of the latest acceptance, or of a message that says that the slot is chosen.
+    """
+    accepted: int = 0
+    chosen: int = 0
+    applied: bool = False
+    outstanding_messages: set[tuple[str, NodeId]] = set()
+    """The messages about this slot that are still expected, so that its tracing does not end before them.
 
-        That event is the arrival of the latest acceptance, or of a message that says that the slot is chosen.
-        """
-        self.accepted = 0
-        self.chosen = 0
-        self.applied = False
-        self.outstanding_messages: set[tuple[str, NodeId]] = set()
-        """The messages about this slot that are still expected, so that its tracing does not end before them.
-
-        ("accepted", peer) is an Accepted that is yet to be sent to that peer or received from it. ("commit",
-        peer) is the notice that the slot is chosen, which is yet to be sent to that peer.
-        """
+    ("accepted", peer) is an Accepted that is yet to be sent to that peer or received from it. ("commit",
+    peer) is the notice that the slot is chosen, which is yet to be sent to that peer.
+    """
 
 
 class SlotTrace:

@@ -3,7 +3,7 @@
 import re
 import shlex
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Iterable
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -107,9 +107,6 @@ class Shell:
         self._sets: list[TestSet] = []
         self._next_set_index = 0
         self._latencies_ms: deque[float] = deque(maxlen=LATENCIES_MAX)
-        self._handlers: dict[str, Callable[[list[str]], Awaitable[None]]] = {
-            name: getattr(self, f"_{name}") for name in COMMANDS
-        }
 
     def load_sets(self, sets: list[TestSet]) -> None:
         self._sets = sets
@@ -134,7 +131,7 @@ class Shell:
             if separate_bank_output is not None:
                 self._console.print(escape(separate_bank_output))
             else:
-                await self._handlers[name](arguments)
+                await getattr(self, f"_{name}")(arguments)
         except (ShellError, BackendError, ValueError) as error:
             self._console.print(f"[red]error:[/red] {escape(str(error))}")
             return False
@@ -231,13 +228,8 @@ class Shell:
             for status in cluster_views.nodes:
                 ballot = status["ballot"]
                 ballot_text = f"({ballot[0]},{ballot[1]})" if ballot else "–"
-                table.add_row(
-                    f"n{status['node']}",
-                    status["role"] or "–",
-                    status["state"],
-                    ballot_text,
-                    str(status["next_slot"]),
-                )
+                node, role = f"n{status['node']}", status["role"] or "–"
+                table.add_row(node, role, status["state"], ballot_text, str(status["next_slot"]))
             self._console.print(table)
 
     async def _printlog(self, arguments: list[str]) -> None:

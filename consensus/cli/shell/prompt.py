@@ -9,16 +9,13 @@ from typing import TextIO
 from prompt_toolkit import PromptSession, print_formatted_text
 from prompt_toolkit.completion import CompleteEvent, Completer, Completion, PathCompleter
 from prompt_toolkit.document import Document
-from prompt_toolkit.history import FileHistory, History, InMemoryHistory
+from prompt_toolkit.history import FileHistory
 from rich.console import Console
 
 from consensus.cli.shell.commands import COMMANDS, Shell, usage
 
 
 class ShellCompleter(Completer):
-    def __init__(self) -> None:
-        self._path_completer = PathCompleter(expanduser=True)
-
     def get_completions(self, document: Document, complete_event: CompleteEvent) -> Iterable[Completion]:
         typed_text = document.text_before_cursor.lstrip()
         command, space, argument = typed_text.partition(" ")
@@ -27,7 +24,7 @@ class ShellCompleter(Completer):
         elif command == "help":
             yield from _command_completions(argument)
         elif command == "load":
-            yield from self._path_completer.get_completions(Document(argument, len(argument)), complete_event)
+            yield from PathCompleter(expanduser=True).get_completions(Document(argument), complete_event)
 
 
 def _command_completions(prefix: str) -> Iterable[Completion]:
@@ -55,9 +52,8 @@ async def _ask(text: str, question: str) -> str:
 
 
 async def interactive(shell: Shell, history: Path | None) -> int:
-    line_history: History = InMemoryHistory() if history is None else FileHistory(str(history))
     session: PromptSession[str] = PromptSession(
-        history=line_history,
+        history=None if history is None else FileHistory(str(history)),
         completer=ShellCompleter(),
         complete_while_typing=False,
         bottom_toolbar=lambda: toolbar(session.default_buffer.text),
@@ -77,10 +73,7 @@ async def interactive(shell: Shell, history: Path | None) -> int:
 async def run_piped_commands(shell: Shell, lines: TextIO) -> int:
     """Execute lines until the input ends. Returns exit status 1 if any command failed, otherwise 0."""
     has_failed = False
-    while not shell.done:
-        line = await asyncio.to_thread(lines.readline)
-        if not line:
-            break
+    while not shell.done and (line := await asyncio.to_thread(lines.readline)):
         if not await shell.execute(line):
             has_failed = True
     return int(has_failed)

@@ -166,7 +166,7 @@ class SteppedWorld(World):
         if callback_name == "_reply":
             client, source, message = argument
             return f"reply {source}-{client} {type(message).__name__}"
-        if callback_name in ("_tick", "_tick_once"):
+        if callback_name in ("_tick", "hurry"):
             return f"client {argument.number}"
         if callback_name == "_inject":
             return f"fault {argument.kind.replace('_', '-')}"
