@@ -79,10 +79,8 @@ class ScenarioList(BankView):
 
         Each entry includes the most recent run of its scenario.
         """
-        latest_run_by_scenario: dict[str, Verdict] = {}
-        for row in await records.newest(STORED_RUNS_MAX):
-            if row.kind == SCENARIO:
-                latest_run_by_scenario.setdefault(row.parameters["scenario"], row)
+        oldest_first = reversed(await records.newest(STORED_RUNS_MAX))
+        latest = {row.parameters["scenario"]: row for row in oldest_first if row.kind == SCENARIO}
         all_lessons = await asyncio.to_thread(lessons)
         uploaded_scenarios = {lesson.name: lesson.scenario for lesson in all_lessons if lesson.scenario}
         results = [
@@ -93,7 +91,7 @@ class ScenarioList(BankView):
                 next=scenario.next,
                 steps=[without_placeholders(step.caption) for step in scenario.steps],
                 misfit=requests.live_misfit(scenario) or None,
-                last=summary(latest_run_by_scenario[name]) if name in latest_run_by_scenario else None,
+                last=summary(latest[name]) if name in latest else None,
             )
             for name, scenario in {**scenarios(), **uploaded_scenarios}.items()
         ]
@@ -129,8 +127,7 @@ class VerdictNext(BankView):
         """
         step = read_body(request, schemas.StepRequest).step
         row = await records.find(verdict)
-        has_resumed = lab().continue_scenario(row, step)
-        if not has_resumed:
+        if not lab().continue_scenario(row, step):
             raise Problem("conflict", f"verdict {verdict} is not waiting for step {step}; see progress.waits")
         return summary(row)
 

@@ -42,8 +42,7 @@ def runs_ahead(row: Verdict) -> list[RunAhead]:
         )
         for other in [*running, *queued_earlier]
     ]
-    uses_live_bank = runs_on_live_bank(row)
-    if entries or not uses_live_bank:
+    if entries or not runs_on_live_bank(row):
         return entries
     # The run is first in the lab's queue, but waits for the live bank.
     return [_experiment_entry(experiment) for experiment in experiments().holders]
@@ -91,7 +90,5 @@ def _estimated_duration_s(kind: str, parameters: dict[str, Any]) -> float:
     if kind == VERIFY:
         return OVERHEAD_S + float(parameters["duration"])
     if kind == SIMULATION:
-        first_seed, last_seed = int(parameters["seed"]), int(parameters["last"])
-        seed_count = last_seed - first_seed + 1
-        return SEED_S * seed_count
+        return SEED_S * (int(parameters["last"]) - int(parameters["seed"]) + 1)
     return {REPORT: REPORT_S, SCENARIO: SCENARIO_S}[kind]

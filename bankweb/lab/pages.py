@@ -186,26 +186,21 @@ def _render_timeline(picture: dict[str, Any]) -> SafeString:
 def _failures_to_show(run: VerdictDetail) -> list[dict[str, Any]]:
     """The first failures of a simulation, each with two more keys for the template.
 
-    ``picture`` is the rendered timeline of its faults, and ``kept`` is the content of its schedule file.
+    ``picture`` is the rendered timeline of its faults. ``kept`` is its file for ``simulate --schedule``.
     """
     if run.kind != SIMULATION or run.result is None:
         return []
+    in_the_file = ("seed", "steps", "scenario", "invariant", "schedule")
     return [
         {
             **failure,
             "picture": _render_timeline(timeline.layout_of_schedule(failure["schedule"]))
             if failure["schedule"]
             else None,
-            "kept": _schedule_file(failure),
+            "kept": json.dumps({name: failure[name] for name in in_the_file}),
         }
         for failure in run.result["failures"][:FAILURES_MAX]
     ]
-
-
-def _schedule_file(failure: dict[str, Any]) -> str:
-    """The content of a file with which ``simulate --schedule`` repeats the failure."""
-    names = ("seed", "steps", "scenario", "invariant", "schedule")
-    return json.dumps({name: failure[name] for name in names})
 
 
 @require_POST

@@ -103,10 +103,8 @@ async def start_scenario(request: ScenarioRequest, actor: str) -> Verdict:
     scenario = await asyncio.to_thread(lessons.find, name)
     if scenario is None:
         raise invalid("name", f"must be one of {', '.join(scenarios())}, or a lesson, not {brief(name)}")
-    if bank == SHOWN:
-        misfit_reason = live_misfit(scenario)
-        if misfit_reason:
-            raise Problem("conflict", f"cannot run on the live bank: {misfit_reason}")
+    if bank == SHOWN and (reason := live_misfit(scenario)):
+        raise Problem("conflict", f"cannot run on the live bank: {reason}")
     parameters = {"scenario": name, "bank": bank} | ({"by_step": True} if request.by_step else {})
     row = Verdict(actor=actor, kind=SCENARIO, name=scenario.title, parameters=parameters)
     return await lab().queue(row)

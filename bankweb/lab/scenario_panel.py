@@ -6,7 +6,6 @@
 import json
 import re
 import zlib
-from functools import cache
 from itertools import pairwise
 from typing import Any, Final
 from urllib.parse import urlencode
@@ -43,7 +42,7 @@ def scenario_panel(row: Verdict, visitor: str) -> dict[str, Any]:
     """
     row = lab().current(row)
     result_or_progress = row.result or row.progress
-    guess_by_step = guesses().of_visitor(row.pk, visitor)
+    guess_by_step = {step: guess for (who, step), guess in _guesses.get(row.pk, {}).items() if who == visitor}
     is_over = row.status in FINAL_STATUSES
     answers = [_graded_answer(answer, guess_by_step) for answer in result_or_progress.get("answers", ())]
     steps = [
@@ -69,7 +68,6 @@ def scenario_panel(row: Verdict, visitor: str) -> dict[str, Any]:
         "on_show": runs_on_live_bank(row),
         "rounds": rounds,
         "round_count": len(rounds) + 1 + len(waiting_step.get("later", ())) if waiting_step else None,
-        "of": row.progress.get("of"),
         "waits": waiting_step,
         "cards": _cards_before(waiting_step, row),
         "now": _current_activity(row),
@@ -78,9 +76,11 @@ def scenario_panel(row: Verdict, visitor: str) -> dict[str, Any]:
         "ahead": [run._asdict() for run in runs_ahead(row)] if row.status == QUEUED else [],
     }
     if is_over:
+        is_playable = steps and row.recording and recordings.find(row.recording) is not None
+        query = {"recording": row.recording, "t": steps[0]["from_us"] - LEAD_IN_US} if is_playable else {}
         context |= {
             "next": _next_scenario(row),
-            "play": _playback_url(row, steps[0]["from_us"] - LEAD_IN_US) if steps else "",
+            "play": f"{reverse('cluster')}?{urlencode(query)}#story" if query else "",
             "proof": result_or_progress.get("proof", []),
         }
     checksum = zlib.crc32(json.dumps(context).encode())
@@ -159,12 +159,6 @@ def _source(row: Verdict) -> dict[str, Any]:
     return {"source": reverse("scenario-trace", args=[row.pk]) if grows else "", "grows": grows}
 
 
-def _playback_url(row: Verdict, at_us: int) -> str:
-    if not row.recording or recordings.find(row.recording) is None:
-        return ""
-    return f"{reverse('cluster')}?{urlencode({'recording': row.recording, 't': at_us})}#story"
-
-
 def _next_scenario(row: Verdict) -> dict[str, str]:
     built_in_scenarios = scenarios()
     current_scenario = built_in_scenarios.get(row.parameters["scenario"])
@@ -206,31 +200,19 @@ CHARS_MAX: Final = 40
 """A longer guess is cut to this length."""
 
 
-class Guesses:
-    """The visitors' predictions, by run, browser session and step. They are only in memory."""
+_guesses: Final[FIFOCache[int, dict[tuple[str, int], str]]] = FIFOCache(RUNS_MAX)
+"""The visitors' predictions in the newest runs, by run, browser session and step. They are only in memory."""
 
-    def __init__(self) -> None:
-        self._guesses_by_run: FIFOCache[int, dict[tuple[str, int], str]] = FIFOCache(RUNS_MAX)
 
-    def store_guess(self, run: int, visitor: str, step: int, value: str) -> None:
-        """Store a guess unless it is empty. Only the guesses of the newest ``RUNS_MAX`` runs are retained."""
-        run_guesses = self._guesses_by_run.setdefault(run, {})
-        value = value.strip()
-        has_room = len(run_guesses) < GUESSES_MAX or (visitor, step) in run_guesses
-        if value and visitor and has_room:
-            run_guesses[visitor, step] = value[:CHARS_MAX]
-
-    def of_visitor(self, run: int, visitor: str) -> dict[int, str]:
-        run_guesses = self._guesses_by_run.get(run, {})
-        return {step: guess for (guesser, step), guess in run_guesses.items() if guesser == visitor}
+def store_guess(run: int, visitor: str, step: int, value: str) -> None:
+    run_guesses = _guesses.setdefault(run, {})
+    value = value.strip()
+    has_room = len(run_guesses) < GUESSES_MAX or (visitor, step) in run_guesses
+    if value and visitor and has_room:
+        run_guesses[visitor, step] = value[:CHARS_MAX]
 
 
 def visitor(request: HttpRequest) -> str:
     """The session key that identifies a visitor, or "" for an API client without a session."""
     session: Any = getattr(request, "session", None)
     return getattr(session, "session_key", None) or ""
-
-
-@cache
-def guesses() -> Guesses:
-    return Guesses()

@@ -61,29 +61,19 @@ class Lab(Processes[Verdict]):
         return self.word, {"kind": row.kind, **row.parameters}
 
     def options(self, row: Verdict) -> list[str]:
+        as_json = ("--json", "--progress")
         if row.kind == VERIFY:
-            return ["verify", *_verify_options(row.parameters), "--json", "--progress"]
+            return ["verify", *_verify_options(row.parameters), *as_json]
         if row.kind == SCENARIO:
-            bank_options = (
-                ["--bank", str(settings.BANK_DATA)]
-                if runs_on_live_bank(row)
-                else ["--trace", str(recording_path(row))]
-            )
-            pause_options = ["--pause", PAUSE_S] if runs_on_live_bank(row) or is_step_by_step(row) else []
-            by_step_options = ["--steps", str(CLICK_TIMEOUT_S)] if is_step_by_step(row) else []
-            return [
-                "scenario",
-                _scenario_argument(row),
-                *bank_options,
-                *pause_options,
-                *by_step_options,
-                "--json",
-                "--progress",
-            ]
+            is_live = runs_on_live_bank(row)
+            bank = ["--bank", str(settings.BANK_DATA)] if is_live else ["--trace", str(recording_path(row))]
+            pause = ["--pause", PAUSE_S] if is_live or is_step_by_step(row) else []
+            by_step = ["--steps", str(CLICK_TIMEOUT_S)] if is_step_by_step(row) else []
+            return ["scenario", _scenario_argument(row), *bank, *pause, *by_step, *as_json]
         if row.kind == REPORT:
-            return ["report", *reports.options(row.parameters), "--json", "--progress"]
+            return ["report", *reports.options(row.parameters), *as_json]
         assert row.kind == SIMULATION, row.kind
-        options = ["simulate", *_simulate_options(row.parameters), "--json", "--progress"]
+        options = ["simulate", *_simulate_options(row.parameters), *as_json]
         if "schedule" in row.parameters:
             path = _run_file(row, "schedule.json")
             path.write_text(json.dumps(row.parameters["schedule"]), encoding="utf-8")
@@ -133,9 +123,7 @@ class Lab(Processes[Verdict]):
                 experiments().mark_started(experiment)  # from now on, resets of the bank are refused
                 _mark_in_trace(line["begins"], at_us=line["at_us"])
             elif "step" in line and runs_on_live_bank(row):
-                step = line["step"]
-                result_text = step["told"]
-                _mark_in_trace(f"{RESULT_PREFIX}{result_text}", at_us=step["over_us"])
+                _mark_in_trace(f"{RESULT_PREFIX}{line['step']['told']}", at_us=line["step"]["over_us"])
             return
         if row.kind == VERIFY:
             fault = line["fault"]

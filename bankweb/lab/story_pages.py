@@ -12,7 +12,7 @@ from bankweb.identity import action_log
 from bankweb.identity.action_log import actor_of
 from bankweb.lab import lessons, requests
 from bankweb.lab.models import SCENARIO, Verdict, records
-from bankweb.lab.scenario_panel import guesses, scenario_panel, visitor
+from bankweb.lab.scenario_panel import scenario_panel, store_guess, visitor
 from bankweb.lab.schemas import ScenarioRequest
 from bankweb.lab.service import PRIVATE, lab, recording_path
 from bankweb.rest.bodies import checked
@@ -147,16 +147,12 @@ def _store_answer(request: HttpRequest, row: Verdict) -> int | None:
 
     If that step is not waiting for a click, store nothing and return None.
     """
-    step_text = request.POST.get("step", "")
     waiting_step: dict[str, Any] = lab().current(row).progress.get("waits") or {}
-    if (
-        not step_text.isdecimal()
-        or waiting_step.get("step") != int(step_text[:9])  # truncated, because int() rejects huge numbers
-        or waiting_step.get("clicked")
-    ):
+    is_waiting = waiting_step and not waiting_step.get("clicked")
+    if not is_waiting or request.POST.get("step") != str(waiting_step["step"]):
         return None
     if waiting_step["asked"] is not None:  # the step has a question
-        guesses().store_guess(row.pk, visitor(request), waiting_step["step"], request.POST.get("answer", ""))
+        store_guess(row.pk, visitor(request), waiting_step["step"], request.POST.get("answer", ""))
     return int(waiting_step["step"])
 
 

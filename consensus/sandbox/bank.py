@@ -11,7 +11,7 @@ make its timer fire.
 import sys
 from collections import Counter
 from collections.abc import Callable, Iterable
-from typing import Final, TypeGuard
+from typing import Final
 
 from consensus.core.bank.state import BankState
 from consensus.core.paxos.paxos import Paxos, Phase
@@ -521,9 +521,11 @@ class Bank(ManualCluster):
             return
         state, log = replica.machine.state, self.acceptances[replica.ctx.cluster.id]
         self.ignored += ignored(replica, log, message, COOPERATIVE in self.variants.on)
-        if _confirms_a_copy(message) and (batch := state.moves.batches.get(message.number)):
-            is_locked = not state.cross.locks.keys().isdisjoint(batch.accounts)
-            self.confirmed[replica.acceptor.promised, message.number] = is_locked
+        match message:
+            case MoveActivate(number=number) | MoveReply(number=number, step=Step.INSTALLED | Step.ACTIVE):
+                if batch := state.moves.batches.get(number):  # the destination confirms its copy
+                    is_locked = not state.cross.locks.keys().isdisjoint(batch.accounts)
+                    self.confirmed[replica.acceptor.promised, number] = is_locked
 
     def ask(self, request: Request, node: NodeId) -> None:
         """Send the client's request to ``node``. Cuts between the nodes do not affect the client."""
@@ -541,7 +543,7 @@ class Bank(ManualCluster):
     # --- faults ------------------------------------------------------------------------------
 
     def stall(self, node: NodeId) -> None:
-        self._remember_disk(node)
+        self.on_disk[node] = self.cells_on_disk(node)
         self.sent_early.pop(node, None)
         self.stuck.add(node)
 
@@ -557,7 +559,7 @@ class Bank(ManualCluster):
         self.crashes[node] += 1
         self.leader_crashes[cluster.id] += self.replica(node) is self.leader_of(cluster)
         if node not in self.stuck:
-            self._remember_disk(node)
+            self.on_disk[node] = self.cells_on_disk(node)
         self.lost_in_the_crash[node] = self.unwritten(node)
         self.stuck.discard(node)
         self.sent_early.pop(node, None)
@@ -569,8 +571,8 @@ class Bank(ManualCluster):
         while sim_node.disk.dirty:
             self._start_write(node)
             sim_node.finish_sync()
-        del self.on_disk[node]
-        self._remember_disk(node)
+        del self.on_disk[node]  # so that the cells are read anew from the replica
+        self.on_disk[node] = self.cells_on_disk(node)
         self.kill(node)
 
     def write_checkpoint(self, node: NodeId) -> None:
@@ -622,15 +624,6 @@ class Bank(ManualCluster):
             if entry is not None:
                 self._values[key] = entry.value
         self.settle(node)
-
-    def _remember_disk(self, node: NodeId) -> None:
-        self.on_disk[node] = self.cells_on_disk(node)
-
-
-def _confirms_a_copy(message: Message) -> TypeGuard[MoveReply | MoveActivate]:
-    return isinstance(message, MoveActivate) or (
-        isinstance(message, MoveReply) and message.step in (Step.INSTALLED, Step.ACTIVE)
-    )
 
 
 def _revive_overtaken_requests(paxos: Paxos) -> None:

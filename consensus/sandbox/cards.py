@@ -10,6 +10,7 @@ from consensus.sandbox import scene
 from consensus.sandbox.bank import Bank
 from consensus.sandbox.client import Request
 from consensus.sandbox.locks import waits_in
+from consensus.sandbox.migrations import copies_in
 from consensus.sandbox.moment import Moment
 from consensus.sandbox.scene import SESSION, Mark
 from consensus.sandbox.words import reason_words
@@ -49,10 +50,9 @@ def _account(moment: Moment, cluster: Cluster, account: AccountId) -> Mark | Non
     bank = moment.bank
     state, name = bank.ahead[cluster.id], bank.shape.names[account]
     if account not in state.accounts:
-        for batch in state.moves.incoming.values():
-            for copy in batch.accounts:
-                if copy.id == account:
-                    return {"id": name, "balance": copy.balance, "tag": "copy", "isAbsent": True}
+        for copy in copies_in(state):
+            if copy.id == account:
+                return {"id": name, "balance": copy.balance, "tag": "copy", "isAbsent": True}
         if (forward := state.moves.forwards.get(account)) is not None:
             return {"id": name, "text": f"to cluster {forward.cluster}", "isAbsent": True}
         return None

@@ -5,7 +5,7 @@ negation. It is about a state, such as "n2 is down", or about an event, such as 
 """
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final, NamedTuple
 
 from consensus.protocol.messages.client import Status
@@ -294,7 +294,7 @@ def _mistake(state: Pass, *_: object) -> str:
     return state.mistake
 
 
-_OF_A_PASS: Final = (
+OF_A_PASS: Final = (
     _Kind("3 moves are right", lambda state, count: len(state.moved) >= count, True, _mistake),
     _Kind("the pass is complete", lambda state: not state.allowed, True, _mistake),
     _Kind("the best prefix is kept", lambda state: state.kept is not None, True, _mistake),
@@ -303,7 +303,7 @@ _OF_A_PASS: Final = (
 
 # --- a small map -----------------------------------------------------------------------------
 
-_OF_A_MAP: Final = (
+OF_A_MAP: Final = (
     _Kind("at most 3 transfers cross", lambda state, count: state.across <= count),
     _Kind("at most 3 accounts have moved", lambda state, count: state.moved <= count),
     _Kind("each cluster has at most 3 accounts", lambda state, count: max(state.sizes) <= count),
@@ -357,17 +357,10 @@ def condition_of(text: str, shape: Shape, is_one_value: bool) -> Condition:
     return Condition(text, claims, triggers, states)
 
 
-def condition_of_a_pass(text: str) -> Condition:
-    return _of_states(text, _OF_A_PASS)
-
-
-def condition_of_a_map(text: str) -> Condition:
-    return _of_states(text, _OF_A_MAP)
-
-
-def _of_states(text: str, kinds: tuple[_Kind, ...]) -> Condition:
-    claims = [_claim_of(part, kinds) for part in text.split(" and ")]
-    return Condition(text, claims, [], claims)
+def states_of(goal: Iterable[str], kinds: tuple[_Kind, ...]) -> list[Condition]:
+    """Parse the goal of a pass of FM or of a small map, where there are no events."""
+    parsed = [(text, [_claim_of(part, kinds) for part in text.split(" and ")]) for text in goal]
+    return [Condition(text, claims, [], claims) for text, claims in parsed]
 
 
 def _claim_of(text: str, kinds: tuple[_Kind, ...]) -> Claim:

@@ -12,7 +12,7 @@ from consensus.core.bank.state import BankState
 from consensus.core.replica.replica import Replica
 from consensus.core.step_io import Event
 from consensus.protocol.messages.base import Message
-from consensus.protocol.messages.client import Level, Outcome
+from consensus.protocol.messages.client import Outcome
 from consensus.protocol.messages.paxos import Accept, Chosen
 from consensus.protocol.types import AccountId, ClusterId, NodeId, Slot, parse_tx_id
 from consensus.sandbox.boards.rules import MOVE_RULES, RULES
@@ -50,7 +50,7 @@ class Watchman:
         shape: Shape,
         requests: list[Request],
         rule: str,
-        may_prepare: Callable[[ClusterId, Request], bool] = lambda cluster, request: False,
+        may_prepare: Callable[[ClusterId, Request], bool],
     ) -> None:
         self._may_prepare = may_prepare
         self.rule = rule
@@ -180,7 +180,7 @@ class Watchman:
 
     def _check_reads(self) -> None:
         for request in self._requests:
-            if request.result is not None and request.is_stale and request.level == Level.LINEARIZABLE:
+            if request.result is not None and request.breaks_linearizability:
                 txs, balance = (request.letter,), request.result.values[1]
                 facts = [fact("stale_read", request.node, txs=txs, number=balance), fact("stale", txs=txs)]
                 raise DamageError(Damage(facts, letter=request.letter, harm=f"answer {balance:,}: stale"))
@@ -210,7 +210,7 @@ class Watchman:
             if all((request.number, self._home(side)) in self._committed for side in sides):
                 raise DamageError(_two_outcomes(request))  # one run is whole, and a second has aborted
             harm = "lost" if states[0] == "committed" else "created"
-            names = tuple(self._shape.names[account] for account in sides)
+            names = self._shape.names_of(sides)
             half = fact(f"money_{harm}", txs=(request.letter,), accounts=names, number=request.amount)
             aborted = [
                 self._home(side) for side, state in zip(sides, states, strict=True) if state == "aborted"

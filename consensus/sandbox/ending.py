@@ -1,7 +1,7 @@
 """Whether a sandbox has come to rest, and what to say when nothing more happens in it."""
 
 from collections.abc import Iterator
-from typing import Any, NamedTuple
+from typing import Any
 
 from consensus.core.bank.twophase_state import Prepared
 from consensus.core.replica.replica import Replica
@@ -17,16 +17,6 @@ from consensus.wording import listed
 
 type _Doubts = dict[PeerRow, dict[ClusterId, Prepared]]
 """For each attempt, the participants that are in doubt about it."""
-
-
-class Ending(NamedTuple):
-    """How a sandbox's run has ended.
-
-    ``word`` labels the end of the run on the page's time line, and ``facts`` become the last caption.
-    """
-
-    word: str
-    facts: list[Fact]
 
 
 def is_at_rest(bank: Bank) -> bool:
@@ -67,8 +57,8 @@ def check_at_rest(bank: Bank) -> None:
     bank.whole.at_rest(sum(sum(checker.bank.balances.values()) for checker in bank.checkers.values()))
 
 
-def ending_of(bank: Bank) -> Ending:
-    """Describe how the run has ended, and where the accounts are that were migrated.
+def ending_of(bank: Bank) -> tuple[str, list[Fact]]:
+    """How the run has ended: a word for the page's time line, and the facts of the last caption.
 
     If each cluster has only one node, the remark that the replicas' logs are equal says nothing. It is then
     replaced by the new owners of the migrated accounts, if there are any.
@@ -76,30 +66,26 @@ def ending_of(bank: Bank) -> Ending:
     word, facts = _ending_of_requests(bank)
     moved = [each for each in whereabouts(bank) if each.kind != "owns" or bank.shape.is_unreplicated]
     is_trivial = moved and bank.shape.is_unreplicated and facts[-1].kind == "same_log"
-    return Ending(word, [*(facts[:-1] if is_trivial else facts), *moved])
+    return word, [*(facts[:-1] if is_trivial else facts), *moved]
 
 
-def _ending_of_requests(bank: Bank) -> Ending:
+def _ending_of_requests(bank: Bank) -> tuple[str, list[Fact]]:
     stalled = [cluster for cluster in bank.topology.clusters if not _can_choose(bank, cluster)]
     waiting = tuple(request.letter for request in bank.client.requests if request.is_open)
     cause = _why_stalled(bank, stalled[0]) if stalled else fact("undelivered")
     if doubts := _doubts(bank):
-        return Ending(
-            "blocked", [fact("blocked"), cause, *_who_is_blocked(bank, doubts), *_peers(bank, doubts)]
-        )
+        return "blocked", [fact("blocked"), cause, *_who_is_blocked(bank, doubts), *_peers(bank, doubts)]
     if waiting and bank.variants.aborted_alone:  # to call this blocked would deny what they have achieved
-        return Ending("no answer", [fact("no_doubt"), cause, fact("unanswered", txs=waiting)])
+        return "no answer", [fact("no_doubt"), cause, fact("unanswered", txs=waiting)]
     if waiting:
-        return Ending("blocked", [fact("blocked"), cause, fact("unanswered", txs=waiting)])
+        return "blocked", [fact("blocked"), cause, fact("unanswered", txs=waiting)]
     word, outcomes = _outcomes(bank)
     if stalled:
-        return Ending(
-            word or ("stuck" if cause.kind in ("undelivered", "no_progress") else "no majority"),
-            [*outcomes, cause],
-        )
+        trouble = "stuck" if cause.kind in ("undelivered", "no_progress") else "no majority"
+        return word or trouble, [*outcomes, cause]
     if outcomes and bank.shape.is_unreplicated:
-        return Ending(word, outcomes)
-    return Ending(word or "at rest", [*outcomes, _state_of_logs(bank)])
+        return word, outcomes
+    return word or "at rest", [*outcomes, _state_of_logs(bank)]
 
 
 def _doubts(bank: Bank) -> _Doubts:

@@ -33,7 +33,7 @@ def storage_of(moment: Moment, node: NodeId, cards: list[Mark]) -> Mark:
     redone = redone_slots(bank, node) if has_started else []
     log = [
         record | {"isCovered": checkpoint is not None and slot <= checkpoint.slot, "isRedone": slot in redone}
-        for slot, value in _written(bank, node).items()
+        for slot, value in written_values(bank, node).items()
         for record in _records(bank, node, slot, value)
     ]
     shown = [bank.shape.account_named(card["id"]) for card in cards]
@@ -51,10 +51,10 @@ def redone_slots(bank: Bank, node: NodeId) -> list[Slot]:
     """The slots that a node which has just started has found on its disk, and applied again."""
     replica = bank.replica(node)
     found = range(replica.checkpoint + 1, min(replica.applied, bank.last_slot_found[node]) + 1)
-    return [slot for slot in _written(bank, node) if slot in found]
+    return [slot for slot in written_values(bank, node) if slot in found]
 
 
-def _written(bank: Bank, node: NodeId) -> dict[Slot, bytes]:
+def written_values(bank: Bank, node: NodeId) -> dict[Slot, bytes]:
     first = bank.first_slot[bank.topology.cluster_by_node[node].id]
     slots = [slot for slot in sorted(bank.cells_on_disk(node)) if slot >= first]
     return {slot: value for slot in slots if (value := bank.value_at(node, slot))}

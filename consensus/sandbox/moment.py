@@ -144,15 +144,13 @@ class Moment:
         They are given by the ids that the page shows, which may differ from those that the replicas use.
         """
         locks, tx = self.before.locks[cluster], TxId(SESSION, request.number)
-        return tuple(
-            self.bank.shape.names[account] for account in request.accounts if locks.get(account) == tx
-        )
+        return self.bank.shape.names_of(account for account in request.accounts if locks.get(account) == tx)
 
     def accounts(self, node: NodeId, request: Request) -> tuple[int, ...]:
         """The request's accounts in the cluster of ``node`` (all, if none is there), by their shown ids."""
         state = self.bank.ahead[self.cluster(node)]
         own = [account for account in request.accounts if account in state.accounts] or request.accounts
-        return tuple(self.bank.shape.names[account] for account in own)
+        return self.bank.shape.names_of(own)
 
 
 def _is_routine(note: Note) -> bool:

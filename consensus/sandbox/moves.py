@@ -46,8 +46,8 @@ def make(bank: Bank, move: str) -> list[Fact]:
 
     Raises ``RefusedError`` if the move is unknown, or impossible now.
     """
-    for pattern, act in _MOVES:
-        if found := pattern.fullmatch(move):
+    for pattern, act in _MOVES.items():
+        if found := re.fullmatch(pattern.replace("#", _NUMBER), move):
             lost = [trip for trip in bank.network.trips if bank.loses(trip)]
             facts = act(bank, *(int(part) if part.isdigit() else part for part in found.groups()))
             # What was drawn as lost does not come back with its link or its receiver.
@@ -334,7 +334,7 @@ def _ask(bank: Bank, kind: str, request: Request, node: NodeId) -> list[Fact]:
     A leader that is still collecting acceptances would delay the request briefly, to batch it with others.
     The leader's clock is put forward to skip that delay.
     """
-    names = tuple(bank.shape.names[account] for account in request.accounts)
+    names = bank.shape.names_of(request.accounts)
     asked = fact(kind, node, txs=(request.letter,), accounts=names)
     bank.client.map[request.accounts[0]] = bank.topology.cluster_by_node[node].id
     bank.ask(request, node)
@@ -401,40 +401,35 @@ def _move(bank: Bank, names: str | int, destination: int) -> list[Fact]:
     return [fact("shall_move", accounts=tuple(dict.fromkeys(_split(names))), clusters=(destination,))]
 
 
-_MOVES: Final[list[tuple[re.Pattern[str], Callable[..., list[Fact]]]]] = [
-    (re.compile(pattern.replace("#", _NUMBER)), act)
-    for pattern, act in dict[str, Callable[..., list[Fact]]](
-        {
-            "kill #": _kill,
-            "kill # written": _kill_after_the_write,
-            "restart #": _restart,
-            "wipe #": _wipe,
-            "isolate #": _isolate,
-            "connect #": _connect,
-            "stand #": _stand,
-            "announce #": _announce,
-            "wait #": _wait,
-            "stall #": _stall,
-            "unstall #": _unstall,
-            "checkpoint #": _checkpoint,
-            "unlock # #": _unlock,
-            "watch disks": _watch_disks,
-            "(cut|slow|mend) #-#": _link,
-            "heal": _heal,
-            f"deliver {_MESSAGE}( crash|)": _deliver,
-            f"hold {_MESSAGE}": _hold,
-            f"drop {_MESSAGE}": _drop,
-            f"double {_MESSAGE}": _double,
-            f"pay # {_ACCOUNTS}-{_ACCOUNTS} #": _pay,
-            "(read|peek) # #": _read,
-            "retry #": _retry,
-            f"move {_ACCOUNTS} #": _move,
-        }
-    ).items()
-]
-_WORDS: Final = [pattern.pattern.split() for pattern, _ in _MOVES]
+_MOVES: Final[dict[str, Callable[..., list[Fact]]]] = {
+    "kill #": _kill,
+    "kill # written": _kill_after_the_write,
+    "restart #": _restart,
+    "wipe #": _wipe,
+    "isolate #": _isolate,
+    "connect #": _connect,
+    "stand #": _stand,
+    "announce #": _announce,
+    "wait #": _wait,
+    "stall #": _stall,
+    "unstall #": _unstall,
+    "checkpoint #": _checkpoint,
+    "unlock # #": _unlock,
+    "watch disks": _watch_disks,
+    "(cut|slow|mend) #-#": _link,
+    "heal": _heal,
+    f"deliver {_MESSAGE}( crash|)": _deliver,
+    f"hold {_MESSAGE}": _hold,
+    f"drop {_MESSAGE}": _drop,
+    f"double {_MESSAGE}": _double,
+    f"pay # {_ACCOUNTS}-{_ACCOUNTS} #": _pay,
+    "(read|peek) # #": _read,
+    "retry #": _retry,
+    f"move {_ACCOUNTS} #": _move,
+}
+_WORDS: Final = [pattern.split() for pattern in _MOVES]
 _OF_A_NODE: Final = {
-    verb: words[1:2] == [_NUMBER] for words in _WORDS for verb in words[0].strip("()").split("|")
+    verb: words[1:2] == ["#"] for words in _WORDS for verb in words[0].strip("()").split("|")
 }
 VERBS: Final = list(_OF_A_NODE)
 VERBS_OF_A_NODE: Final = [verb for verb, has_node in _OF_A_NODE.items() if has_node]

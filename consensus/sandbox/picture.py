@@ -1,6 +1,7 @@
 """The scene of a beat: the sandbox's replicas, messages, accounts and requests at this instant."""
 
 from collections.abc import Iterator
+from itertools import combinations, permutations
 from typing import Final
 
 from consensus.core.paxos.paxos import Phase
@@ -81,7 +82,7 @@ def scene_of(
 
 def _cluster(moment: Moment, cluster: Cluster, focus: News | None, is_blocked: bool) -> Mark:
     bank = moment.bank
-    replicas = bank.replicas_of(cluster)
+    replicas, leader = bank.replicas_of(cluster), bank.leader_of(cluster)
     on_disks = [slot for node in cluster.members for slot in bank.on_disk.get(node, ())]
     last = max([1, *on_disks, *(replica.acceptor.log.last for replica in replicas.values())])
     slots, history = scene.columns_of(last), bank.acceptances[cluster.id]
@@ -100,21 +101,15 @@ def _cluster(moment: Moment, cluster: Cluster, focus: News | None, is_blocked: b
     }
     if focus is not None and focus.slot and focus.node in cluster.members:
         mark["slot"] = focus.slot
-    elif slot := _slot_in_hand(moment, cluster):
+    elif leader and (slot := _won_behind_a_gap(moment, leader.ctx.me) or _counted_slot(leader)):
         mark["slot"] = slot
     if bank.watchman is not None:
         _mark_double_choices(bank, cluster, mark)
-    has_majority = sum(not each.acceptor.learner for each in replicas.values()) >= majority(
-        len(cluster.members)
-    )
+    voters = sum(not each.acceptor.learner for each in replicas.values())
+    has_majority = voters >= majority(len(cluster.members))
     trouble = "" if has_majority else "no majority" if replicas else "down"
     mark["note"] = ", ".join(filter(None, [_role(bank, cluster), trouble]))
     return mark if has_majority else mark | {"tone": "bad"}
-
-
-def _slot_in_hand(moment: Moment, cluster: Cluster) -> Slot:
-    leader = moment.bank.leader_of(cluster)
-    return 0 if leader is None else _won_behind_a_gap(moment, leader.ctx.me) or _counted_slot(leader)
 
 
 def _mark_double_choices(bank: Bank, cluster: Cluster, mark: Mark) -> None:
@@ -185,8 +180,7 @@ def _records(bank: Bank, cluster: ClusterId, node: NodeId, is_blocked: bool) -> 
     """The drawing data for a one-node cluster's disk: the records and outcomes of the visitor's transfers."""
     records = [
         bank.with_effect(cluster, slot, record._asdict())
-        for slot in sorted(bank.cells_on_disk(node))
-        if slot >= bank.first_slot[cluster] and (value := bank.value_at(node, slot))
+        for slot, value in memory_and_disk.written_values(bank, node).items()
         for record in records_in(value)
     ]
     is_in_doubt = records and any(
@@ -279,7 +273,8 @@ def _trip(bank: Bank, trip: Trip) -> Mark:
     homes = bank.topology.cluster_by_node
     mark = scene.message_of(trip.source, trip.target, trip.message) | {"id": f"m{trip.id}"}
     if isinstance(trip.message, paxos.Accepted):
-        mark["tx"] = _letter_in(bank, trip)
+        value = bank.value_at(trip.source, trip.message.slot)
+        mark["tx"] = scene.deeds_of(value)[0].tx if value is not None else ""
     if is_between_peers(trip.message, homes[trip.source].id, homes[trip.target].id):
         mark["isPeers"] = True
     return mark
@@ -382,12 +377,6 @@ def _is_quiet(bank: Bank, trip: Trip, news: list[News], first_trip: int) -> bool
     return isinstance(message, _QUIET) and not is_subject
 
 
-def _letter_in(bank: Bank, trip: Trip) -> str:
-    assert isinstance(trip.message, paxos.Accepted)
-    value = bank.value_at(trip.source, trip.message.slot)
-    return scene.deeds_of(value)[0].tx if value is not None else ""
-
-
 def _refusal_label(request: Request, reason: int) -> str:
     if reason == Refusal.MIGRATING:
         return cards.obstacle_label(request)
@@ -424,9 +413,8 @@ def _faults(bank: Bank) -> dict[str, str]:
     return {
         f"{a}>{b}": fault
         for cluster in bank.topology.clusters
-        for a in cluster.members
-        for b in cluster.members
-        if a != b and (fault := bank.network.fault_of(a, b))
+        for a, b in permutations(cluster.members, 2)
+        if (fault := bank.network.fault_of(a, b))
     }
 
 
@@ -442,12 +430,11 @@ def _arcs(bank: Bank) -> list[Mark]:
         if isinstance(trip.message, txn.CommitMessage | migration.MoveInstall)
     }
     arcs = []
-    for index, home in enumerate(topology.clusters):
-        for other in topology.clusters[index + 1 :]:
-            link = network.link_of(home.first_leader, other.first_leader)
-            fault = network.faults.get(link, "")
-            if len(topology.clusters) == 2 or fault or link in in_use:
-                arcs.append({"from": _speaker(bank, home), "to": _speaker(bank, other), "fault": fault})
+    for home, other in combinations(topology.clusters, 2):
+        link = network.link_of(home.first_leader, other.first_leader)
+        fault = network.faults.get(link, "")
+        if len(topology.clusters) == 2 or fault or link in in_use:
+            arcs.append({"from": _speaker(bank, home), "to": _speaker(bank, other), "fault": fault})
     return arcs
 
 

@@ -18,13 +18,7 @@ from consensus.protocol.vocabulary import MESSAGES
 from consensus.sandbox import moves
 from consensus.sandbox.bank import Bank
 from consensus.sandbox.boards import rules
-from consensus.sandbox.conditions import (
-    BankAtBeat,
-    State,
-    condition_of,
-    condition_of_a_map,
-    condition_of_a_pass,
-)
+from consensus.sandbox.conditions import OF_A_MAP, OF_A_PASS, BankAtBeat, State, condition_of, states_of
 from consensus.sandbox.damage import Damage, DamageError
 from consensus.sandbox.ending import check_at_rest, ending_of, is_at_rest
 from consensus.sandbox.facts import Fact, fact
@@ -274,9 +268,9 @@ def _beats(request: Request, shown: int = 0) -> Generator[tuple[Beat, State]]:
 
 def _referee_of(request: Request) -> Referee:
     if request.nets:
-        return Referee(request.start, (), [condition_of_a_pass(text) for text in request.goal])
+        return Referee(request.start, (), states_of(request.goal, OF_A_PASS))
     if request.map:
-        return Referee(request.start, request.allowed, [condition_of_a_map(text) for text in request.goal])
+        return Referee(request.start, request.allowed, states_of(request.goal, OF_A_MAP))
     opening = Request(request.bank, request.start, request.rule, _UNDRAWN, ahead=0, one=request.one)
     start = _path_of(msgspec.structs.replace(opening, variant=request.variant))
     goal = [condition_of(text, shape_for(request), bool(request.one)) for text in request.goal]
@@ -295,17 +289,12 @@ def _is_by_hand(move: str) -> bool:
 def _with_the_rule(request: Request) -> Answer:
     broken = play(Request(request.bank, request.moves, request.rule, ahead=0, variant=request.variant)).beats
     kept = play(Request(request.bank, request.moves, ahead=0, variant=request.variant)).beats
-    same = next(
-        (index for index, pair in enumerate(zip(broken, kept, strict=False)) if _differ(*pair)), len(kept)
-    )
+    pairs = enumerate(zip(map(_essence, broken), map(_essence, kept), strict=False))
+    same = next((index for index, (one, other) in pairs if one != other), len(kept))
     beats = kept[: same + 1]
     if beats:
         beats[-1].end = "kept"
     return Answer(beats[request.first :])
-
-
-def _differ(one: Beat, other: Beat) -> bool:
-    return _essence(one) != _essence(other)
 
 
 def _essence(beat: Beat) -> object:
@@ -395,7 +384,7 @@ class Run:
             yield self._next()
 
     def _by_hand(self, move: str) -> Beat:
-        self._begin_happening(move)
+        self._moment = Moment(self.bank, move)
         self._steps = []
         # A request changes nothing for a node that campaigns in vain.
         is_request = move.startswith(("pay", "read", "peek"))
@@ -410,12 +399,12 @@ class Run:
     def _next(self) -> Beat:
         bank = self.bank
         until_us = bank.now_us + SILENCE_US
-        self._begin_happening()
+        self._moment = Moment(bank)
         while not (is_resting := is_at_rest(bank)) and bank.pass_to_next(until_us):
             news = self._fresh_news()
             if not all(each.is_aside for each in news):
                 return self._beat(self._unseen_causes(news), news)
-            self._begin_happening()
+            self._moment = Moment(bank)
         if is_resting and bank.is_checked:
             check_at_rest(bank)
         self._end, facts = ending_of(bank)
@@ -435,9 +424,6 @@ class Run:
             if any(each.node == trip.target for each in news)
         ]
         return list(dict.fromkeys(causes))
-
-    def _begin_happening(self, move: str = "") -> None:
-        self._moment = Moment(self.bank, move)
 
     def _fresh_news(self) -> list[News]:
         fresh = []

@@ -6,6 +6,7 @@ cluster 1, with the leader n2, the followers n1 and n3, and account 21, which ho
 """
 
 import re
+from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from consensus.protocol.topology import Cluster, Node, Timings, Topology
@@ -43,6 +44,9 @@ class Shape(NamedTuple):
     def is_unreplicated(self) -> bool:
         """Whether there are several clusters of one node each, as in a textbook's two-phase commit."""
         return len(self.topology.cluster_by_node) == len(self.topology.clusters) > 1
+
+    def names_of(self, accounts: Iterable[AccountId]) -> tuple[int, ...]:
+        return tuple(self.names[account] for account in accounts)
 
     def account_named(self, name: int) -> AccountId:
         for account, own_name in self.names.items():

@@ -5,7 +5,7 @@ A board can also show a simulated run that has failed. The picture has the form 
 
 import re
 from collections.abc import Mapping
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from consensus.core.paxos.log import LogEntry
 from consensus.core.replica.replica import Replica
@@ -21,10 +21,11 @@ from consensus.sandbox.boards import labels
 from consensus.sandbox.boards.cluster import BALANCE, CLIENT, Sent, SteppedCluster
 from consensus.sandbox.boards.two_clusters import LEG_BY_NODE
 from consensus.sandbox.boards.view import Board, Turn, View
+from consensus.sandbox.scene import Mark
+from consensus.sandbox.words import ballot_words
 from consensus.simulation.invariants import Checker
 from consensus.wording import listed
 
-type Mark = dict[str, Any]
 type Replicas = Mapping[NodeId, Replica | None]
 
 _OPENINGS = {
@@ -231,7 +232,7 @@ def caption_of_turn(
     deeds += [effect.partition(" ")[2] for effect in turn.effects if "answers the client" in effect]
     ballot = getattr(message, "ballot", None)
     if ballot is not None and ballot < before.promised:
-        promise = labels.of_ballot(before.promised)
+        promise = ballot_words(before.promised)
         if not deeds:
             return f"{opening} and ignores it: it has promised {promise}."
         opening += f", below its promise {promise}"
@@ -269,7 +270,7 @@ def _deeds(sent: list[Message], before: Glance, after: Glance) -> list[str]:
         deeds.append(f"takes {_slots(chosen)} as chosen")
     for message in sent:
         if isinstance(message, paxos.Prepare):
-            deeds.append(f"asks for promises for ballot {labels.of_ballot(message.ballot)}")
+            deeds.append(f"asks for promises for ballot {ballot_words(message.ballot)}")
         elif isinstance(message, paxos.Promise):
             reported = [entry for entry in message.entries if entry.slot in after.accepted]
             deeds += ["promises", f"reports {_reports(reported)}"]
@@ -282,7 +283,7 @@ def _reports(reported: list[paxos.SlotValue]) -> str:
     if len(reported) > 2:
         return f"{len(reported)} values"
     values = (
-        f"“{labels.of_value(each.value)}” {'as chosen' if each.chosen else labels.of_ballot(each.ballot)}"
+        f"“{labels.of_value(each.value)}” {'as chosen' if each.chosen else ballot_words(each.ballot)}"
         for each in reported
     )
     return ", ".join(values) or "no value"

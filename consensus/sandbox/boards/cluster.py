@@ -8,6 +8,7 @@ are enough to reach everything that can go wrong, because the cluster behaves as
 * All writes are synced before the next move, unless the node crashes in between.
 """
 
+from collections import Counter
 from functools import cached_property
 from typing import Any, Final, NamedTuple
 
@@ -264,24 +265,21 @@ class SteppedCluster(ManualCluster):
         self._run_due_events(node)
 
     def pay(self, node: NodeId, payer: AccountId, payee: AccountId, amount: int) -> None:
-        leader = self.replica(node).leader
-        if leader is None:
-            raise MoveError(f"n{node} does not lead: a client would ask another node")
-        payment_number = len(self.payments) + 1
-        self.payments.append(Item(payment_number, (payer, -amount, payee, amount)))
-        self._submit_last_payment(node, leader.next_slot)
+        self._submit(node, Item(len(self.payments) + 1, (payer, -amount, payee, amount)))
 
     def retry(self, node: NodeId) -> None:
-        leader = self.replica(node).leader
-        if leader is None:
-            raise MoveError(f"n{node} does not lead: a client would ask another node")
-        self._submit_last_payment(node, leader.next_slot)
+        self._submit(node, self.payments[-1])
 
-    def _submit_last_payment(self, node: NodeId, next_slot_before: Slot) -> None:
-        """Send the last payment to ``node``. Run until that node proposes it, answers, or steps down."""
+    def _submit(self, node: NodeId, payment: Item) -> None:
+        """Send ``payment`` to ``node``. Run until that node proposes it, answers, or steps down."""
+        if (asked := self.replica(node).leader) is None:
+            raise MoveError(f"n{node} does not lead: a client would ask another node")
+        if payment not in self.payments:
+            self.payments.append(payment)
+        next_slot_before = asked.next_slot
         self.acting = (node, False)
         answer_count_before = len(self.answers.get(_CONNECTION, ()))
-        self.request(node, Submit(CLIENT, 0, self.payments[-1:]))
+        self.request(node, Submit(CLIENT, 0, [payment]))
         self._run_due_events(node)
 
         def is_handled() -> bool:
@@ -362,13 +360,13 @@ class SteppedCluster(ManualCluster):
         too much if it has lost more than its client asked to pay.
         """
         replica = self.replica(node)
-        for account, requested_total in self._requested_total_by_account().items():
-            balance = replica.machine.state.accounts[account].balance
-            if balance < BALANCE - requested_total:
-                paid_total = BALANCE - balance
+        requested: Counter[AccountId] = Counter()
+        for payer, _, _, amount in (payment.legs for payment in self.payments):
+            requested[payer] += amount
+        for account, total in requested.items():
+            if (paid := BALANCE - replica.machine.state.accounts[account].balance) > total:
                 raise BrokenError(
-                    f"Account {account} has paid {paid_total} at n{node}."
-                    f" Its client asked for {requested_total}."
+                    f"Account {account} has paid {paid} at n{node}. Its client asked for {total}."
                 )
         log = replica.acceptor.log
         for slot in range(log.truncated + 1, log.last + 1):
@@ -404,13 +402,6 @@ class SteppedCluster(ManualCluster):
         return (
             " A client was told that its payment is committed, and it can be lost." if self.answered else ""
         )
-
-    def _requested_total_by_account(self) -> dict[AccountId, int]:
-        total_by_account: dict[AccountId, int] = {}
-        for payment in self.payments:
-            payer, amount = payment.legs[0], payment.legs[3]  # legs: (payer, -amount, payee, amount)
-            total_by_account[payer] = total_by_account.get(payer, 0) + amount
-        return total_by_account
 
     def _record_note(self, note: Note) -> None:
         text = ""

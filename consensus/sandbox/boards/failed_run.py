@@ -16,6 +16,7 @@ from consensus.core.step_io import Event
 from consensus.protocol.messages.base import Message
 from consensus.protocol.types import NodeId
 from consensus.sandbox.boards import board, words
+from consensus.sandbox.boards.cluster import MoveError
 from consensus.sandbox.boards.rules import switched_off
 from consensus.sandbox.boards.view import Board, End, RunView, Turn, View, with_board
 from consensus.simulation.config import Config
@@ -71,10 +72,6 @@ def failed_run(failure: Failure, rule: str = "") -> FailedRun:
 
 class PausedError(Exception):
     """Raised to stop the run once all of the visitor's moves are made."""
-
-
-class _ImpossibleMoveError(LookupError):
-    """Raised for a move that no pending event matches. The argument is the move."""
 
 
 class _EffectCollector:
@@ -170,13 +167,8 @@ class SteppedWorld(World):
             return f"client {argument.number}"
         if callback_name == "_inject":
             return f"fault {argument.kind.replace('_', '-')}"
-        if callback_name == "_audit":
-            return "audit"
-        if callback_name == "_move":
-            return "migrate"
-        if callback_name == "_storm":
-            return "fault storm"
-        return "heal"  # all remaining callbacks end a fault
+        others = {"_audit": "audit", "_move": "migrate", "_storm": "fault storm"}
+        return others.get(callback_name, "heal")  # all remaining callbacks end a fault
 
     def _make_move(self, move: str) -> None:
         verb, _, operands = move.partition(" ")
@@ -186,7 +178,7 @@ class SteppedWorld(World):
         event_name = f"deliver {operands}" if verb in ("drop", "double") else move.removesuffix(CRASH_SUFFIX)
         queued_event = self.next_events().get(event_name)
         if queued_event is None:
-            raise _ImpossibleMoveError(event_name)
+            raise MoveError(f"“{event_name[:60]}” cannot happen now")
         due_us, _, callback, argument = queued_event
         if verb == "double":
             heappush(self._queue, (due_us, next(self._event_numbers), callback, argument))
@@ -251,9 +243,8 @@ def play_run(run: FailedRun, get_moves: Callable[[], list[str]], tracer: Tracer 
                 turns[-1].effects = effects.sentences
         except PausedError:
             end, reason = "", ""  # the run can continue
-        except _ImpossibleMoveError as error:
-            move_excerpt = str(error.args[0])[:60]
-            end, reason = "impossible", f"“{move_excerpt}” cannot happen now."
+        except MoveError as error:
+            end, reason = "impossible", f"{error}."
         if world is None:  # the run never paused
             assert isinstance(final_world, SteppedWorld)
             world = final_world

@@ -4,9 +4,9 @@ from typing import Final
 
 from consensus.protocol.messages import migration, paxos, txn
 from consensus.protocol.messages.base import Message
-from consensus.protocol.types import Ballot
 from consensus.protocol.vocabulary import ENTRIES_BY_WORD, MESSAGES, TRANSFER
 from consensus.sandbox.scene import deeds_of
+from consensus.sandbox.words import ballot_words
 
 _NODE_MOVES: Final = {
     "stand": "Fire its timer: stand for election",
@@ -20,10 +20,6 @@ _NODE_MOVES: Final = {
     "turn": "Process what has arrived",
     "disconnect": "Lose a client's connection",
 }
-
-
-def of_ballot(ballot: Ballot) -> str:
-    return f"({ballot.round}, n{ballot.node})"
 
 
 def of_value(value: bytes) -> str:
@@ -40,7 +36,7 @@ def of_message(message: Message) -> str:
     label = MESSAGES[type(message)].label
     match message:
         case paxos.Prepare() | paxos.Promise() | paxos.Nack():
-            return f"{label} {of_ballot(message.ballot)}"
+            return f"{label} {ballot_words(message.ballot)}"
         case paxos.Accept() | paxos.Accepted():
             return f"{label} slot {message.slot}"
         case paxos.Commit():

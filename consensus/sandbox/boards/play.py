@@ -27,7 +27,6 @@ from consensus.sandbox.boards.view import Board, End, Turn, View, with_board
 
 MOVES_MAX: Final = 100
 AMOUNT_MAX: Final = 1_000
-_NODE_MOVES: Final = ("stand", "announce", "restart", "retry", "wait")
 _MESSAGE_NAME: Final = re.compile(r"\d-\d [A-Za-z]+( \d+)?")
 """Matches a message's name in a move, such as ``1-2 Accept`` or, for the second one, ``1-2 Accept 2``."""
 _PAYMENT: Final = re.compile(r"(\d) (\d{1,4})-(\d{1,4}) (\d{1,4})")
@@ -117,7 +116,7 @@ def _make_move(cluster: SteppedCluster, move: str) -> None:
     elif verb in ("drop", "double") and _MESSAGE_NAME.fullmatch(operands):
         cluster.add_copies(operands, 1 if verb == "double" else -1)
         return
-    elif verb in _NODE_MOVES and move in _available_moves(cluster, operands):
+    elif any(move in cluster.moves(node) for node in cluster.nodes):
         getattr(cluster, verb)(int(operands))
         return
     elif verb == "pay" and (payment_match := _PAYMENT.fullmatch(operands)):
@@ -131,10 +130,6 @@ def _make_move(cluster: SteppedCluster, move: str) -> None:
         cluster.pay(node, payer, payee, amount)
         return
     raise MoveError(f"“{move[:60]}” is not a move")
-
-
-def _available_moves(cluster: SteppedCluster, node_text: str) -> list[str]:
-    return cluster.moves(int(node_text)) if node_text in map(str, cluster.nodes) else []
 
 
 def _first_slot(cluster: SteppedCluster) -> int:

@@ -57,18 +57,14 @@ def _converse(site: Connection) -> None:
 
 
 def _play(request: Request) -> View:
-    if request.run is not None:
-        return _play_with_trace(request.run, request.moves)
+    if (run := request.run) is not None:
+        lines: list[bytes] = []
+        view = play_run(run, lambda: request.moves, Tracer(run.config().topology, run.seed, lines.append))
+        view.trace = [msgspec.Raw(line) for line in lines]
+        return view
     if request.kept:
         return play_with_rule_on(request.moves, request.rule)
     return play(request.moves, request.rule, request.filmed, request.commit, request.searched)
-
-
-def _play_with_trace(run: FailedRun, moves: list[str]) -> View:
-    trace_lines: list[bytes] = []
-    view = play_run(run, lambda: moves, Tracer(run.config().topology, run.seed, trace_lines.append))
-    view.trace = [msgspec.Raw(line) for line in trace_lines]
-    return view
 
 
 def _answer_requests_about(site: Connection, run: FailedRun, request: Request | None) -> Request | None:

@@ -9,23 +9,8 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Any, Final, NamedTuple
 
-from consensus.sandbox.boards.unsafe import (
-    Patch,
-    accepted_is_chosen,
-    accepted_only_in_memory,
-    accepts_below_the_promise,
-    commit_by_slot_alone,
-    copy_is_activated_at_once,
-    decision_leaves_before_it_is_chosen,
-    lowest_ballot_wins,
-    outcomes_stay_behind,
-    participant_ends_it_by_the_clock,
-    promise_only_in_memory,
-    reads_without_a_round,
-    retries_run_again,
-    transfers_ignore_the_freeze,
-    values_of_the_quorum_ignored,
-)
+from consensus.sandbox.boards import unsafe
+from consensus.sandbox.boards.unsafe import Patch
 from consensus.sandbox.boards.unwritten_votes import yes_only_in_memory
 
 
@@ -40,7 +25,6 @@ class Rule(NamedTuple):
     """
 
     title: str
-    sentence: str
     source: str
     without: str
     fewest_moves: int
@@ -74,93 +58,76 @@ HALF_COMMIT_GOAL: Final = "Make only one of the two clusters commit the payment.
 RULES: Final[dict[str, Rule]] = {
     "majority-accepts": Rule(
         title="Chosen means: accepted by a majority",
-        sentence="A value is chosen once a majority of the nodes has accepted it in one ballot, not earlier.",
         source=f"{PAXOS_PAPER}, 2.2",
         without="A node treats each value that it accepts as chosen.",
         fewest_moves=3,
-        switch_off=accepted_is_chosen,
+        switch_off=unsafe.accepted_is_chosen,
     ),
     "promise": Rule(
         title="A promise binds",
-        sentence="After a node has promised a ballot, it accepts no proposal with a lower ballot.",
         source=f"{PAXOS_PAPER}, 2.2, P1a",
         without="A node accepts proposals from any leader, regardless of its promise.",
         fewest_moves=6,
-        switch_off=accepts_below_the_promise,
+        switch_off=unsafe.accepts_below_the_promise,
     ),
     "earlier-values": Rule(
         title="A new leader keeps what may be chosen",
-        sentence=(
-            "Before it proposes anything new, a new leader re-proposes the values that its majority reports."
-        ),
         source=f"{PAXOS_PAPER}, 2.2, P2c",
         without="A new leader ignores the accepted values that its majority reports.",
         fewest_moves=6,
-        switch_off=values_of_the_quorum_ignored,
+        switch_off=unsafe.values_of_the_quorum_ignored,
     ),
     "promise-on-disk": Rule(
         title="A promise is written before it is sent",
-        sentence="A node writes a promise to its disk before it sends it.",
         source=f"{PAXOS_PAPER}, 2.5",
         without="A node sends its Promise first. If it crashes before the write, it forgets it.",
         fewest_moves=6,
-        switch_off=promise_only_in_memory,
+        switch_off=unsafe.promise_only_in_memory,
     ),
     "accepted-on-disk": Rule(
         title="An acceptance is written before it is sent",
-        sentence="A node writes an accepted value to its disk before it confirms it.",
         source=f"{PAXOS_PAPER}, 2.5",
         without="A node sends Accepted first. If it crashes before the write, it forgets the value.",
         fewest_moves=6,
-        switch_off=accepted_only_in_memory,
+        switch_off=unsafe.accepted_only_in_memory,
     ),
     "same-ballot": Rule(
         title="Only the chosen value becomes final",
-        sentence=(
-            "When a slot is announced as chosen,"
-            " a node checks that it holds the chosen value, not an older one."
-        ),
         source=f"{PAXOS_PAPER}, 2.3",
         without=(
             "When a slot is announced as chosen, a node treats whatever value it accepted there as chosen."
         ),
         fewest_moves=7,
-        switch_off=commit_by_slot_alone,
+        switch_off=unsafe.commit_by_slot_alone,
     ),
     "highest-ballot": Rule(
         title="The highest ballot counts",
-        sentence=(
-            "If a slot has several accepted values, a new leader re-proposes the one with the highest ballot."
-        ),
         source=f"{PAXOS_PAPER}, 2.2, P2c",
         without=(
             "If a slot has several accepted values, a new leader re-proposes the one with the lowest ballot."
         ),
         fewest_moves=9,
-        switch_off=lowest_ballot_wins,
+        switch_off=unsafe.lowest_ballot_wins,
     ),
     "once": Rule(
         title="A payment runs once",
-        sentence="The bank remembers the outcome of each payment, and answers a repeated request with it.",
         source="Ongaro and Ousterhout, In Search of an Understandable Consensus Algorithm, 8",
         without="The bank forgets outcomes: a client that asks again pays again.",
         fewest_moves=5,
-        switch_off=retries_run_again,
+        switch_off=unsafe.retries_run_again,
         goal="Make an account pay twice.",
     ),
     "read-confirmed": Rule(
         title="A leader asks before it answers a read",
-        sentence="Before it answers a read, a leader has a majority confirm that it still leads.",
         source="Ongaro and Ousterhout, In Search of an Understandable Consensus Algorithm, 8",
         without="A node that believes that it leads answers a read from its own copy.",
         fewest_moves=9,
-        switch_off=reads_without_a_round,
+        switch_off=unsafe.reads_without_a_round,
         goal="Make a leader answer with a balance that the client knows to be out of date.",
         is_about_reads=True,
     ),
     "vote-on-disk": Rule(
         title="A yes is written before it is sent",
-        sentence="A cluster that votes yes has locked the account in its log, and can commit later.",
         source=COMMIT_PAPER,
         without="A cluster’s leader keeps its yes only in memory, and logs nothing until the decision comes.",
         fewest_moves=2,
@@ -170,52 +137,44 @@ RULES: Final[dict[str, Rule]] = {
     ),
     "decision-is-awaited": Rule(
         title="A yes vote waits for the decision",
-        sentence=(
-            "A cluster that has voted yes keeps the lock until it learns the decision,"
-            " however long that takes."
-        ),
         source=COMMIT_PAPER,
         without="A cluster that has waited a long time aborts without the decision.",
         fewest_moves=3,
-        switch_off=participant_ends_it_by_the_clock,
+        switch_off=unsafe.participant_ends_it_by_the_clock,
         goal=HALF_COMMIT_GOAL,
         is_two_phase_commit=True,
     ),
     "decision-on-disk": Rule(
         title="A decision is written first",
-        sentence="The coordinator writes its decision to its log before it tells another cluster.",
         source=COMMIT_PAPER,
         without="The coordinator sends its decision before it is in the log.",
         fewest_moves=4,
-        switch_off=decision_leaves_before_it_is_chosen,
+        switch_off=unsafe.decision_leaves_before_it_is_chosen,
         goal=HALF_COMMIT_GOAL,
         is_two_phase_commit=True,
     ),
     "frozen": Rule(
         title="Accounts are frozen while they are copied",
-        sentence="From its freeze until the flip or a rollback, an account takes no transfer.",
         source=MOVES_LAB,
         without="A source goes on running transfers on the accounts that it is copying.",
         fewest_moves=3,
-        switch_off=transfers_ignore_the_freeze,
+        switch_off=unsafe.transfers_ignore_the_freeze,
         goal="Make an account change its owner with a wrong balance.",
     ),
     "flip-is-awaited": Rule(
         title="The destination waits for the flip",
-        sentence="A destination serves an account only after the source has logged that it gives it up.",
         source=MOVES_LAB,
         without="A destination serves an account as soon as it has logged the copy.",
         fewest_moves=2,
-        switch_off=copy_is_activated_at_once,
+        switch_off=unsafe.copy_is_activated_at_once,
         goal="Make both clusters take transfers for one account, or make a linearizable read stale.",
     ),
     "outcomes-move": Rule(
         title="Outcomes move with their payer",
-        sentence="The copy of an account includes the stored outcomes of the transfers that it has paid.",
         source=MOVES_LAB,
         without="An account moves without the stored outcomes of its transfers.",
         fewest_moves=7,
-        switch_off=outcomes_stay_behind,
+        switch_off=unsafe.outcomes_stay_behind,
         goal="Make one transfer run twice.",
     ),
 }

@@ -2,15 +2,8 @@
 
 from typing import Final
 
-from consensus.core.bank.state import BankState
 from consensus.protocol.types import AccountId, NodeId, TxId
-from consensus.sandbox.boards.cluster import (
-    ACCOUNTS,
-    BALANCE,
-    CLIENT,
-    BrokenError,
-    SteppedCluster,
-)
+from consensus.sandbox.boards.cluster import ACCOUNTS, BALANCE, CLIENT, BrokenError, SteppedCluster
 from consensus.sandbox.boards.unwritten_votes import unwritten_votes
 from consensus.simulation.config import topology_of
 
@@ -58,11 +51,9 @@ class TwoClusters(SteppedCluster):
         A yes that the node keeps only in memory counts as ``prepared``.
         """
         account, change = LEG_BY_NODE[node]
-        state: BankState = self.replica(node).machine.state
-        payment_id = TxId(CLIENT, 1)
-        if payment_id in state.cross.prepared or payment_id in unwritten_votes(
-            self.replica(node).participant
-        ):
+        replica, payment_id = self.replica(node), TxId(CLIENT, 1)
+        state = replica.machine.state
+        if payment_id in state.cross.prepared or payment_id in unwritten_votes(replica.participant):
             return "prepared"
         return "committed" if state.accounts[account].balance == BALANCE + change else "open"
 

@@ -63,74 +63,52 @@ def move_in_words(move: str) -> str:
     Examples are ``deliver 1-2 Accept``, ``pay 1 3-4 5`` and ``restart 2``.
     """
     verb, _, arguments = move.partition(" ")
-    if verb == "deliver":
-        link, _, message_name = arguments.removesuffix(" crash").partition(" ")
-        source, _, target = link.partition("-")
-        crash_clause = (
-            f", then n{target} crashes before syncing its disk" if arguments.endswith(" crash") else ""
-        )
-        return f"{message_name} from n{source} arrives at n{target}{crash_clause}"
-    if verb in ("drop", "double"):
-        link, _, message_name = arguments.partition(" ")
-        source, _, target = link.partition("-")
-        return f"{message_name} from n{source} to n{target} is {'lost' if verb == 'drop' else 'doubled'}"
-    if verb == "pay":
-        # Pad with empty strings, because a malformed move may have too few arguments.
-        node, accounts, amount = [*arguments.split(" "), "", ""][:3]
-        return f"A client asks n{node} to move {amount} from account {accounts.replace('-', ' to ')}"
-    node_actions = {
-        "stand": "stands for election",
-        "announce": "announces what is chosen",
-        "restart": "crashes and restarts",
-        "wait": "waits for ten seconds",
-        "retry": "is asked for the last payment again",
-    }
-    if verb in node_actions:
-        return f"n{arguments} {node_actions[verb]}"
-    return _describe_simulator_move(verb, arguments) or move
-
-
-def _describe_simulator_move(verb: str, arguments: str) -> str:
-    """Describe a move that triggers an event of a simulated run; empty for any other move."""
     # Depending on the verb, the subject is a node, a client, a kind of fault, or a link such as "1-2".
-    subject, _, message_name = arguments.partition(" ")
+    subject, _, rest = arguments.partition(" ")
     source, _, target = subject.partition("-")
+    accounts, _, amount = rest.partition(" ")
+    crash = f", then n{target} crashes before syncing its disk" if rest.endswith(" crash") else ""
     sentences = {
+        "deliver": f"{rest.removesuffix(' crash')} from n{source} arrives at n{target}{crash}",
+        "drop": f"{rest} from n{source} to n{target} is lost",
+        "double": f"{rest} from n{source} to n{target} is doubled",
+        "pay": f"A client asks n{subject} to move {amount} from account {accounts.replace('-', ' to ')}",
+        "stand": f"n{subject} stands for election",
+        "announce": f"n{subject} announces what is chosen",
+        "restart": f"n{subject} crashes and restarts",
+        "wait": f"n{subject} waits for ten seconds",
+        "retry": f"n{subject} is asked for the last payment again",
+        # The remaining moves trigger the events of a simulated run.
         "timer": f"A timer of n{subject} expires",
         "written": f"The disk of n{subject} finishes a write",
         "checkpoint": f"n{subject} continues its checkpoint",
         "turn": f"n{subject} processes what has arrived",
         "disconnect": f"n{subject} loses a client's connection",
-        "request": f"{message_name} from client {source} arrives at n{target}",
-        "reply": f"{message_name} from n{source} arrives at client {target}",
+        "request": f"{rest} from client {source} arrives at n{target}",
+        "reply": f"{rest} from n{source} arrives at client {target}",
         "client": f"Client {subject} sends its due requests",
         "fault": f"Fault: {subject.replace('-', ' ')}",
         "heal": "A fault ends",
         "audit": "An audit begins",
         "migrate": "Accounts begin to move",
     }
-    return sentences.get(verb, "")
+    return sentences.get(verb, move)
 
 
-def describe_record(journal_record: Record) -> str:
+def describe_record(record: Record) -> str:
     """Describe the effect of a journal record; empty for bookkeeping records."""
-    if isinstance(journal_record, Promised):
-        return f"promises {journal_record.ballot}"
-    if isinstance(journal_record, AcceptedValue):
-        return (
-            f"accepts in {journal_record.ballot}, slot {journal_record.slot}: "
-            f"{describe_value(journal_record.value)}"
-        )
+    if isinstance(record, Promised):
+        return f"promises {record.ballot}"
+    if isinstance(record, AcceptedValue):
+        return f"accepts in {record.ballot}, slot {record.slot}: {describe_value(record.value)}"
     return ""
 
 
-def describe_event(node: int, trace_event: Event) -> str:
+def describe_event(node: int, event: Event) -> str:
     """Describe a trace event of ``node``; empty for events that only repeat a record or a message."""
-    fields = dict(trace_event.fields)
-    if trace_event.kind == "paxos.chosen":
-        slot = fields["s"]
-        return f"considers everything up to slot {slot} chosen"
-    if trace_event.kind == "paxos.leader" and fields["leader"] == node:
+    if event.kind == "paxos.chosen":
+        return f"considers everything up to slot {event.fields['s']} chosen"
+    if event.kind == "paxos.leader" and event.fields["leader"] == node:
         return "leads"
     return ""
 

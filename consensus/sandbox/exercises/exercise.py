@@ -56,21 +56,8 @@ class Exercise(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
 
         After the last move, a simulated bank runs on by itself. In the mode *One value*, the run stops there.
         """
-        return Request(
-            self.bank,
-            moves,
-            self.rule,
-            ahead=0 if self.one else BEATS_MAX + 1,
-            one=self.one,
-            map=self.map,
-            start=self.start,
-            allowed=self.allowed,
-            goal=self.goal,
-            variant=self.variant,
-            nets=self.nets,
-            sides=self.sides,
-            limit=self.limit,
-        )
+        shared = {name: getattr(self, name) for name in (*SETUP, *GRAPH, "start", "allowed", "goal")}
+        return Request(moves=moves, ahead=0 if self.one else BEATS_MAX + 1, **shared)
 
     def published(self) -> Exercise:
         """A copy for students, without the teacher's test answers. Homework also loses hints and solution."""
@@ -101,13 +88,11 @@ def check(exercise: Exercise) -> None:
     _check_kind(exercise)
     if not exercise.goal:
         raise RefusedError("goal: It needs a condition.")
-    request = Request(exercise.bank, one=exercise.one, map=exercise.map, ahead=0)
-    request = msgspec.structs.replace(request, **{key: getattr(exercise, key) for key in GRAPH})
+    request = Request(ahead=0, **{key: getattr(exercise, key) for key in ("bank", "one", "map", *GRAPH)})
     _check_plays(next(key for key in ("one", "bank", "map", "nets") if getattr(exercise, key)), request)
-    request = msgspec.structs.replace(request, rule=exercise.rule)
-    _check_plays("rule", request)
-    request = msgspec.structs.replace(request, variant=exercise.variant)
-    _check_plays("variant", request)
+    for key in ("rule", "variant"):
+        request = msgspec.structs.replace(request, **{key: getattr(exercise, key)})
+        _check_plays(key, request)
     _check_plays("goal", msgspec.structs.replace(request, goal=exercise.goal))
     _check_allowed(exercise)
     _check_moves("start", request, exercise.start)

@@ -3,7 +3,7 @@
 They cover timeouts, ballots, promises, the values that promises report, and what a new leader proposes.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from consensus.protocol.messages import paxos
@@ -66,8 +66,11 @@ def promises(moment: Moment) -> Iterator[News]:
         return
     nodes, ballot = [node for node, _ in sent], sent[-1][1].ballot
     by_node = {node: [promise] for node, promise in sent if promise.ballot == ballot}
-    reports = reports_in(by_node)
-    reports = {slot: each for slot, each in reports.items() if _names_a_value(each.values())}
+    reports = {
+        slot: each
+        for slot, each in reports_in(by_node).items()
+        if any(is_worth_naming(entry.value) for entry in each.values())
+    }
     facts = [fact("promises", *by_node, ballot=ballot), *_brief(reports)]
     blank = [node for node, (promise,) in by_node.items() if not promise.entries]
     if len(blank) == len(by_node):
@@ -84,10 +87,6 @@ def reports_in(by_node: Mapping[NodeId, list[paxos.Promise]]) -> Reports:
         for entry in (entry for part in parts for entry in part.entries):
             reports.setdefault(entry.slot, {})[node] = entry
     return dict(sorted(reports.items()))
-
-
-def _names_a_value(entries: Iterable[SlotValue]) -> bool:
-    return any(is_worth_naming(entry.value) for entry in entries)
 
 
 def _contested(reports: Reports) -> list[Slot]:

@@ -58,7 +58,7 @@ def _refusal(
     txs = (request.letter,)
     if refusal.reason == Refusal.MIGRATING:
         obstacle, accounts, cluster = request.obstacle
-        names = tuple(moment.bank.shape.names[account] for account in accounts)
+        names = moment.bank.shape.names_of(accounts)
         cause = fact(obstacle, node, txs=txs, accounts=names, clusters=(cluster,) if cluster else ())
         yield News([cause], node, ("frozen", txs))
     elif refusal.reason == Refusal.WRONG_OWNER:
@@ -74,7 +74,7 @@ def _wrong_owner(
     bank, first = moment.bank, request.accounts[0]
     owned = bank.replica(node).machine.state.accounts
     missing = [account for account in request.accounts if account not in owned] if first in owned else [first]
-    names = tuple(bank.shape.names[account] for account in missing or request.accounts)
+    names = bank.shape.names_of(missing or request.accounts)
     yield fact("wrong_owner", node, txs=(request.letter,), accounts=names)
     named = dict(zip(refusal.owners[::3], refusal.owners[1::3], strict=True)).get(first)
     if named == bank.client.map[first] != moment.cluster(node):

@@ -51,7 +51,9 @@ def acceptances(moment: Moment) -> Iterator[News]:
         values = {fields["s"]: fields["batch"] for _, fields in notable}
         node, slot, ballot = notable[0][0], min(values), Ballot(*notable[0][1]["b"])
         facts = _who_accepts_what(moment, group, is_stalled)
-        facts += _broken_promise(moment, node, ballot)
+        promised = moment.bank.replica(node).acceptor.promised
+        if promised > ballot and not moment.events("paxos.ballot", node):  # only with a safety rule off
+            facts.append(fact("breaks_promise", node, ballot=promised))
         if not is_stalled:
             facts += _standing(moment, node, ballot, values)
         steps = tuple(step for value in values.values() for step in _steps(value, "accepted"))
@@ -89,16 +91,6 @@ def _who_accepts_what(moment: Moment, accepted: list[tuple[NodeId, Fields]], is_
         kind = "accepts" if not is_stalled else "answers_unwritten" if node in answering else "cannot_write"
         alike.setdefault(fact(kind, **held(values)), []).append(node)
     return [each._replace(nodes=tuple(sorted(nodes))) for each, nodes in alike.items()]
-
-
-def _broken_promise(moment: Moment, node: NodeId, ballot: Ballot) -> list[Fact]:
-    """The caption fact that ``node`` has accepted ``ballot`` although it had promised a higher one, if so.
-
-    That can happen only with a safety rule switched off.
-    """
-    promised = moment.bank.replica(node).acceptor.promised
-    had_promised = promised > ballot and not moment.events("paxos.ballot", node)
-    return [fact("breaks_promise", node, ballot=promised)] if had_promised else []
 
 
 def _standing(moment: Moment, node: NodeId, ballot: Ballot, values: dict[Slot, bytes]) -> list[Fact]:

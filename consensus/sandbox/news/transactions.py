@@ -73,7 +73,7 @@ def _round_in_vain(moment: Moment, node: NodeId, entry: entries.PartPrepare, pla
     asked = [account for row in entry.rows for account in row.legs[::2]]
     gone = [account for account in asked if account not in state.accounts]
     if taken := gone or [account for account in asked if account in state.moves.migrating]:
-        names = tuple(moment.bank.shape.names[account] for account in taken)
+        names = moment.bank.shape.names_of(taken)
         return plain._replace(kind="round_though_gone" if gone else "round_though_frozen", accounts=names)
     return None
 
@@ -153,24 +153,17 @@ def effects(moment: Moment, node: NodeId) -> Iterator[Fact]:
         if reporter != node or fields.get("s", 0) <= moment.before.applied[cluster]:
             continue
         if event.kind == "tx.lock":
-            names = tuple(moment.bank.shape.names[account] for account in fields["accounts"])
-            yield fact("locks", node, txs=(moment.request(fields["tx"]).letter,), accounts=names)
-            yield from _asking_alone(moment, node, moment.request(fields["tx"]).letter)
+            letter = moment.request(fields["tx"]).letter
+            names = moment.bank.shape.names_of(fields["accounts"])
+            yield fact("locks", node, txs=(letter,), accounts=names)
+            # A larger cluster says this in the beat that proposes the record. A single node has no such beat.
+            if moment.size(node) == 1 and (asked := _addressed(moment, node, txn.TxPrepare, letter)):
+                yield fact("asks_too", node, txs=(letter,), clusters=asked)
         elif event.kind == "tx.apply":
             yield from _outcome(moment, node, fields)
         elif event.kind == "paxos.applied":
             yield from migrations.results(moment.bank, cluster, fields.get("batches") or {})
             yield from migrations.left_out(moment, node, fields)
-
-
-def _asking_alone(moment: Moment, node: NodeId, letter: str) -> Iterator[Fact]:
-    """The caption fact that a coordinator asks its participants to prepare the request named ``letter``.
-
-    It is yielded only for a cluster of one node. For a larger cluster, the beat in which the prepare record
-    is proposed says so, but a single node has no such beat.
-    """
-    if moment.size(node) == 1 and (asked := _addressed(moment, node, txn.TxPrepare, letter)):
-        yield fact("asks_too", node, txs=(letter,), clusters=asked)
 
 
 def _outcome(moment: Moment, node: NodeId, fields: Fields) -> Iterator[Fact]:
@@ -210,11 +203,9 @@ def _is_part(moment: Moment, node: NodeId, fields: Fields) -> bool:
 def lock_waits(moment: Moment) -> Iterator[News]:
     for node in {node for node, _ in moment.noted("input") if moment.bank.leads(node)}:
         for wait in waits_in(moment.bank.replica(node)):
-            kind, name = (
-                "older_waits" if wait.is_older else "waits_for_lock",
-                moment.bank.shape.names[wait.account],
-            )
-            facts = [fact(kind, node, txs=(wait.letter,), word=wait.holder, accounts=(name,))]
+            kind = "older_waits" if wait.is_older else "waits_for_lock"
+            names = moment.bank.shape.names_of([wait.account])
+            facts = [fact(kind, node, txs=(wait.letter,), word=wait.holder, accounts=names)]
             yield News(facts, node, ("waits", wait), ("wait",))
 
 
@@ -245,7 +236,7 @@ def _with_obstacle(moment: Moment, vote: Fact, request: Request) -> Fact:
         obstacle = freeze_among({cluster: bank.replica(node).machine.state}, request.accounts)
     if not obstacle.accounts:
         return vote
-    names = tuple(bank.shape.names[account] for account in obstacle.accounts)
+    names = bank.shape.names_of(obstacle.accounts)
     return vote._replace(kind=f"votes_no_{obstacle.kind}", accounts=names)
 
 
