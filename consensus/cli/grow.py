@@ -6,15 +6,13 @@ The bank stays available.
 import argparse
 import sys
 from contextlib import suppress
-from typing import Any, Final
+from typing import Any
 
 from consensus import project
 from consensus.cli.common import command, topology_edit
 from consensus.client.admin_client import AdminClient
 from consensus.net.secret import SecretMissingError
 from consensus.protocol.topology_hosts import nodes_by_host, with_new_cluster
-
-NAME: Final = "grow"
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -27,7 +25,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def main(options: dict[str, Any]) -> int:
     """Add the cluster. The exit status is 2 if a host is invalid or the topology file cannot be edited."""
-    return command.run(NAME, run(options))
+    return command.run("grow", run(options))
 
 
 async def run(options: dict[str, Any]) -> int:

@@ -21,6 +21,7 @@ from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
 from consensus.protocol.topology_keys import TopologyError
 from consensus.protocol.types import NodeId
+from consensus.wording import numbered
 
 NAME: Final = "replace"
 
@@ -49,7 +50,10 @@ async def run(options: dict[str, Any]) -> int:
             async with AdminClient(*topology_edit.access(path)) as admin:
                 bank = await survey(admin)
                 states, file.topology = bank.nodes, await topology_edit.updated(file.topology, admin)
-                refusal = await replacement.refusal(admin, bank, {*nodes, *bank.planned_in(file.topology)})
+                planned = bank.planned_in(file.topology) - set(nodes)
+                if (refusal := await replacement.refusal(admin, bank, {*nodes, *planned})) and planned:
+                    undo = topology_edit.update_command(path)
+                    refusal += f". To drop the earlier plan for {numbered('node', planned)}, run `{undo}`"
         except (SecretMissingError, ClientError, TimeoutError, ConnectionError) as error:
             refusal = f"the bank cannot be asked: {error}"
         old_warnings, raised = topology_file.warnings(file.topology), []
@@ -71,10 +75,10 @@ async def run(options: dict[str, Any]) -> int:
     sys.stdout.write(topology_edit.next_steps(path, file.topology, steps if raised else ()))
     warnings = [each for each in topology_file.warnings(file.topology) if each not in old_warnings]
     warnings += (
-        f"node {id} is alive and voting on {states[id].host}. Starting any node with this file evicts it "
+        f"node {id} is alive and voting on {state.host}. Starting any node with this file evicts it "
         f"for good. If you meant another node, undo this now: {topology_edit.update_command(path)}"
-        for id in raised
-        if id in states and states[id].is_intact
+        for id, state in states.items()
+        if state.is_intact and file.topology.listed_nodes[id].life > state.life
     )
     for warning in warnings:
         command.print_error(NAME, f"warning: {warning}")

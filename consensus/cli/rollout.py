@@ -5,7 +5,7 @@ The bank stays available.
 
 import argparse
 import sys
-from typing import Any, Final
+from typing import Any
 
 from consensus import project
 from consensus.cli.common import command, target_bank
@@ -14,8 +14,6 @@ from consensus.client.operations.survey import survey
 from consensus.supervisor.temporary_bank import to_stderr
 from consensus.wording import numbered
 
-NAME: Final = "rollout"
-
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     target_bank.add_arguments(parser)
@@ -23,7 +21,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def main(options: dict[str, Any]) -> int:
     """Restart the nodes. The exit status is 1 if not every node was restarted."""
-    return command.run(NAME, _run(options))
+    return command.run("rollout", _run(options))
 
 
 async def _run(options: dict[str, Any]) -> int:
@@ -31,7 +29,7 @@ async def _run(options: dict[str, Any]) -> int:
         if planned := (await survey(admin)).planned_in(target_bank.locate(options)[0]):
             raise command.UsageError(
                 f"the file plans to replace {numbered('node', planned)}, which a restart would evict. "
-                f"Finish or undo that first; `{project.command('status')}` says how"
+                f"Finish or undo that first; see {project.command('status')} {command.bank_option(options)}"
             )
         await rollout(admin, to_stderr)
         sys.stdout.write(f"all {len(admin.topology.nodes)} nodes were restarted\n")

@@ -183,11 +183,12 @@ async def test_a_mistyped_replacement_is_told_of_shown_as_a_plan_and_undone(bank
     await run(replace, path, typo, "--port", port)
     assert f"node {typo} is alive and voting" in capsys.readouterr().err
     await run(replace, path, 6, "--port", 7206)
-    assert capsys.readouterr().err == ""
+    [warning] = capsys.readouterr().err.splitlines()
+    assert f"node {typo} is alive and voting" in warning
     _, clusters, nodes, advice = await shown(path, capsys)
     assert (clusters[0], nodes[typo]["votes"], nodes[typo]["life"]) == (("healthy", 1), True, 0)
     assert f"Node {typo} is alive" in advice[0] and "Start it" in advice[1]
-    with pytest.raises(UsageError, match="plans to replace"):
+    with pytest.raises(UsageError, match=r"plans to replace.*status --topology"):
         await run(rollout, path)
     bank.kill(2)
     await asyncio.sleep(1)
@@ -230,7 +231,7 @@ async def test_replacing_the_wrong_nodes_is_refused_unless_forced(bank, lost, na
 async def test_a_node_whose_replacement_has_not_started_yet_is_no_voter(bank):
     path, _ = await in_use(bank)
     await run(replace, path, 2)
-    with pytest.raises(UsageError, match="without nodes 2 and 3"):
+    with pytest.raises(UsageError, match=r"without nodes 2 and 3.*earlier plan for node 2.*--output"):
         await run(replace, path, 3)
 
 
