@@ -200,7 +200,7 @@ async def test_damaged_label_and_full_disk_do_not_prevent_reading(
     def raise_disk_full(*_: Any) -> None:
         raise OSError(28, "No space left on device")
 
-    monkeypatch.setattr(labels, "_write", raise_disk_full)
+    monkeypatch.setattr(labels, "replacing", raise_disk_full)
     assert labels.contents(path).faults == 1
     assert (await site.get(f"/recordings/{recording['id']}/")).status == 200
     await site.sign_in()
