@@ -9,6 +9,7 @@ import pickle
 import pkgutil
 import sys
 import threading
+import traceback
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
@@ -65,7 +66,11 @@ async def run(
         await process.communicate()
     if kind == "returned":
         return value
-    raise value if kind == "refused" else ChildError(value)
+    if kind == "refused":
+        raise value
+    failure = ChildError(value[-1].strip())
+    failure.add_note("".join(value))
+    raise failure
 
 
 def call(function: str, *arguments: Any, **options: Any) -> Any:
@@ -101,7 +106,7 @@ def _main() -> None:
     except ValueError as refusal:
         _send("refused", refusal)
     except Exception as error:
-        _send("failed", repr(error))
+        _send("failed", traceback.format_exception(error))
     watcher.join()
 
 

@@ -24,7 +24,7 @@ async def test_large_arguments_and_results_pass():
     ("call", "kind", "text"),
     [
         (("builtins:int", "x"), ValueError, "invalid literal"),
-        (("operator:truediv", 1, 0), child.ChildError, "ZeroDivisionError"),
+        (("operator:truediv", 1, 0), child.ChildError, "^ZeroDivisionError.*\nTraceback"),
         (("os:_exit", 3), child.ChildError, "status 3"),
     ],
 )
