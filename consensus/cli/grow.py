@@ -11,6 +11,7 @@ from typing import Any
 from consensus import project
 from consensus.cli.common import command, topology_edit
 from consensus.client.admin_client import AdminClient
+from consensus.client.operations.survey import survey
 from consensus.net.secret import SecretMissingError
 from consensus.protocol.topology_hosts import nodes_by_host, with_new_cluster
 
@@ -32,11 +33,12 @@ async def run(options: dict[str, Any]) -> int:
     path = topology_edit.original(options["topology"])
     hosts = [host.strip() for host in options["hosts"].split(",")]
     async with topology_edit.editing(path) as file:
-        topology = file.topology
+        topology, warnings = file.topology, []
         with suppress(SecretMissingError):  # such a bank has not started; and `init` refuses ids in use
             async with AdminClient(*topology_edit.access(path)) as admin:
-                await admin.follow()
+                bank = await survey(admin)
                 topology = await topology_edit.updated(topology, admin)
+                warnings = topology_edit.evictions(path, topology, bank.nodes)
         added_before = [
             cluster
             for cluster in topology.clusters
@@ -60,4 +62,6 @@ async def run(options: dict[str, Any]) -> int:
             "If runbank runs this bank, just start it again with this file. It forms the cluster.\n"
         )
     sys.stdout.write(f"{path}: cluster {new_cluster.id} with {nodes_text}\n{instructions}")
+    for warning in warnings:
+        command.print_error("grow", f"warning: {warning}")
     return 0

@@ -74,13 +74,7 @@ async def run(options: dict[str, Any]) -> int:
     steps = ("Start these nodes with empty data folders. The other nodes and the sites keep running.",)
     sys.stdout.write(topology_edit.next_steps(path, file.topology, steps if raised else ()))
     warnings = [each for each in topology_file.warnings(file.topology) if each not in old_warnings]
-    warnings += (
-        f"node {id} is alive and voting on {state.host}. Starting any node with this file evicts it "
-        f"for good. If you meant another node, undo this now: {topology_edit.update_command(path)}"
-        for id, state in states.items()
-        if state.is_intact and file.topology.listed_nodes[id].life > state.life
-    )
-    for warning in warnings:
+    for warning in (*warnings, *topology_edit.evictions(path, file.topology, states)):
         command.print_error(NAME, f"warning: {warning}")
     return 0
 

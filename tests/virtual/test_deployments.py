@@ -236,6 +236,15 @@ async def test_a_node_whose_replacement_has_not_started_yet_is_no_voter(bank):
 
 
 @on_virtual_bank(TWO)
+async def test_grow_warns_that_its_new_nodes_would_evict_a_living_one(bank, capsys):
+    path, _ = await in_use(bank)
+    await run(replace, path, 2)
+    capsys.readouterr()
+    await run(grow, path, "--hosts", "127.0.0.1")
+    assert "node 2 is alive and voting" in capsys.readouterr().err
+
+
+@on_virtual_bank(TWO)
 async def test_sealed_nodes_count_as_voters(bank):
     path, _ = await in_use(bank, lost=[3])
     async with bank.admin() as admin:

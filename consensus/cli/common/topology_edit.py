@@ -7,7 +7,7 @@ import argparse
 import asyncio
 import fcntl
 import os
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -18,6 +18,7 @@ from consensus import project
 from consensus.cli.common.command import UsageError
 from consensus.client.admin_client import AdminClient
 from consensus.client.operations.retirement import why_needed
+from consensus.client.operations.survey import NodeState
 from consensus.files.text import decode_file
 from consensus.net.secret import shared_secret
 from consensus.protocol import topology_file
@@ -30,7 +31,7 @@ from consensus.protocol.topology_hosts import (
     TLS_FOLDER,
     usual_listen_address,
 )
-from consensus.protocol.types import ClusterId
+from consensus.protocol.types import ClusterId, NodeId
 from consensus.supervisor.folder import write_durably
 from consensus.wording import listed
 
@@ -96,6 +97,16 @@ def update_command(path: Path) -> str:
     """The command that writes what the bank runs into the file ``path``, or into its original."""
     source = project.shell_path(original(path))
     return f"{project.command('status')} --topology {source} --output {source}"
+
+
+def evictions(path: Path, file: Topology, states: Mapping[NodeId, NodeState]) -> list[str]:
+    """A warning for each voting node that ``file``, which is saved at ``path``, plans to replace."""
+    return [
+        f"node {id} is alive and voting on {state.host}. Starting any node with this file evicts it "
+        f"for good. If you meant to replace another node, undo this now: {update_command(path)}"
+        for id, state in states.items()
+        if state.is_intact and file.listed_nodes[id].life > state.life
+    ]
 
 
 @dataclass
