@@ -181,7 +181,8 @@ class Sample:
 
 def extra_blocks(start: Ints, blocks: Ids | Ints) -> Ints:
     """For each run ``blocks[start[i]:start[i + 1]]``, the number of its distinct blocks, less one."""
-    touched = np.bitwise_or.reduceat(np.uint64(1) << blocks.astype(np.uint8), start[:-1])
+    firsts = start[:-1].astype(np.intp, copy=False)  # the playground's indexes have 32 bits
+    touched = np.bitwise_or.reduceat(np.uint64(1) << blocks.astype(np.uint8), firsts)
     return np.bitwise_count(touched).astype(np.int64) - 1
 
 
