@@ -9,6 +9,7 @@ import re
 import subprocess
 import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -117,7 +118,8 @@ def test_the_browsers_engine_and_planner_answer_exactly_as_native_python(page, s
     page.goto(".")
     answers = page.evaluate(ASK_WORKER_JS, texts + [{"toStep": json.dumps(graph)} for graph in graphs])
     answers, stepped = answers[: len(texts)], answers[len(texts) :]
-    expected = step([graph_of(**graph) for graph in graphs])
+    with ThreadPoolExecutor() as pool:  # Playwright runs an event loop in this thread
+        expected = pool.submit(step, [graph_of(**graph) for graph in graphs]).result()
     assert [answer.encode() for answer in stepped] == [msgspec.json.encode(steps) for steps in expected]
     assert [
         text for text, answer in zip(texts, answers, strict=True) if answer.encode() != play_json(text)
@@ -255,7 +257,7 @@ def test_the_manual_has_a_search_diagrams_sources_and_the_reference(page):
     expect(page.locator("article.md-content__inner")).not_to_contain_text(":meth:")
     page.goto("manual/architecture.html")
     assert page.locator("img[src*=diagrams]").first.evaluate("(image) => image.naturalWidth") > 300
-    page.get_by_role("link", name="consensus/core/paxos/__init__.py").click()
+    page.get_by_role("link", name="its guide").click()
     expect(page.locator("pre")).to_contain_text("Multi-Paxos")
     assert [url for url in requested if not url.startswith((base, "data:", "blob:"))] == []
 
