@@ -257,7 +257,7 @@ def test_the_manual_has_a_search_diagrams_sources_and_the_reference(page):
     expect(page.locator("article.md-content__inner")).not_to_contain_text(":meth:")
     page.goto("manual/architecture.html")
     assert page.locator("img[src*=diagrams]").first.evaluate("(image) => image.naturalWidth") > 300
-    page.get_by_role("link", name="its guide").click()
+    page.get_by_role("link", name="its guide", exact=True).click()
     expect(page.locator("pre")).to_contain_text("Multi-Paxos")
     assert [url for url in requested if not url.startswith((base, "data:", "blob:"))] == []
 
