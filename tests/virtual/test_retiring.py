@@ -364,14 +364,14 @@ async def test_a_last_batch_does_not_begin_again_after_each_hiccup(bank):
 
 
 @on_virtual_bank(SMALL)
-async def test_the_file_gets_only_the_retirement_that_the_command_has_waited_for(bank, tmp_path, monkeypatch):
+async def test_the_file_also_gets_an_earlier_retirement_that_is_complete(bank, tmp_path, monkeypatch):
     path = tmp_path / "topology.yaml"
     path.write_text(topology_file.dump(bank.topology))
-    await retire(bank, 1, 2)  # as by another command, which may still be waiting for the history
+    await retire(bank, 1, 2)
     monkeypatch.setattr(command.target_bank, "connected", lambda *_, **__: bank.admin())
     monkeypatch.setattr(command.target_bank, "folder_of", lambda options: None)
     await command._run({"cluster": 3, "into": 2, "topology": path})
-    assert [each.id for each in topology_file.load(path).retired] == [3]
+    assert [each.id for each in topology_file.load(path).retired] == [1, 3]
 
 
 @pytest.mark.deep
