@@ -716,6 +716,10 @@ class BankClient:
         """A session whose id starts with ``prefix``, and that has room for further transactions."""
         return self.dispatcher.session_for(prefix)
 
+    def give_up(self, pending: Pending) -> None:
+        """Complete ``pending`` as ``unknown`` if an attempt is unanswered, and otherwise as ``refused``."""
+        self.dispatcher.give_up(pending)
+
     def _is_own_node(self, link: NodeLink) -> bool:
         """Whether the process at the link's address belongs to this bank, and not to a copy of it."""
         return True
