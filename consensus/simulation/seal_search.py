@@ -19,20 +19,19 @@ Invariants of every state:
 
 The order of a command's steps, lives, and the way a learner regains its vote are modelled, not the real code.
 Uploads and leases are left out. Only a cluster that serves can renew a lease, so by the second invariant one
-wait before the first beginning outlasts them all. ``list_search.py`` covers the list of clusters.
-No cluster is added here, so only a test on the virtual bank covers ``seals.later_clusters``.
+wait before the first beginning outlasts them all. ``list_search.py`` covers the list of clusters in detail.
 """
 
 from collections.abc import Callable, Collection, Hashable, Iterator, Mapping
 from enum import IntEnum, auto
 from functools import cache, reduce
-from itertools import combinations, permutations
+from itertools import chain, combinations, permutations
 from typing import Any, Final, Literal, NamedTuple
 
 from msgspec import Struct
 from msgspec.structs import replace
 
-from consensus.protocol import seals
+from consensus.protocol import seals, topology
 from consensus.protocol.seals import Choice, Seal, Standing
 from consensus.protocol.types import NodeId, majority
 from consensus.simulation.breadth_first import BreadthFirstSearch, Found, Step
@@ -55,6 +54,7 @@ _SILENT: Final = Standing(-1, votes=False)
 _NOBODY: Final = -1
 _VOTER, _LEARNER, _EMPTY = Standing(1, votes=True), Standing(1, votes=False), Standing(0, votes=False)
 _THREE: Final = (_VOTER,) * 3
+_ADDED: Final = topology.Cluster(0, (topology.Node(0, "", 0),), 1, 0, enrolled_by="addition")
 
 
 class Phase(IntEnum):
@@ -79,6 +79,8 @@ class Scope(NamedTuple):
     """Whether the first disk is lost with its host, which is replaced, and may return."""
     retires: bool = False
     """Whether the last cluster may retire and be switched off."""
+    adds: bool = False
+    """Whether the first cluster is one empty node, whose addition the second has chosen but not stored."""
 
 
 SCOPES: Final = {
@@ -94,6 +96,8 @@ SCOPES: Final = {
     "reset-after-replacing": Scope((_THREE,), ("reset",), replaces=True),
     "lost-majority": Scope(((_VOTER, _LEARNER, _EMPTY),), ("reset", "unseal")),
     "seal-of-0.12": Scope((_THREE,), ("old reset", "unseal"), replaces=True),
+    "added-under-0.12": Scope(((_EMPTY,), _THREE), ("old reset", "unseal"), adds=True),
+    "retired-under-0.12": Scope(((_EMPTY,), _THREE, (_VOTER,)), ("old reset",), retires=True, adds=True),
     "two-inits": Scope(((_EMPTY,) * 3,), ("init", "init")),
 }
 
@@ -103,6 +107,7 @@ class Command(Struct, frozen=True):
 
     phase: Phase = Phase.ASKING
     seal: Seal = Seal(0, "")
+    acceptors: tuple[tuple[NodeId, ...], ...] = ()
     ballot: int = 0
     has_heard_of_life: bool = False
     choice: Choice | None = None
@@ -168,7 +173,7 @@ class SealSearch(BreadthFirstSearch[State]):
         self._scope, self._without = SCOPES[name], without
         self._cluster_of = [c for c, members in enumerate(self._scope.clusters) for _ in members]
         self._members = [
-            [node for node, own in enumerate(self._cluster_of) if own == cluster]
+            tuple(node for node, own in enumerate(self._cluster_of) if own == cluster)
             for cluster in range(len(self._scope.clusters))
         ]
         self._next: dict[Step, State] = {}
@@ -210,6 +215,7 @@ class SealSearch(BreadthFirstSearch[State]):
         for me in range(len(state.nodes)):
             for act in (self._loses_its_disk, self._changes_host, self._tells_the_learner, self._votes_again):
                 add(me + 1, act, me)
+            add(me + 1, self._learns_of_the_addition, me)
         add(0, self._retires_a_cluster)
         return iter(self._next)
 
@@ -233,14 +239,18 @@ class SealSearch(BreadthFirstSearch[State]):
             return
         elif command.phase == Phase.PROMISING:
             promises = {me: own.vote(command.seal.id) for me, own in answers.items()}
-            if choice := seals.proposal(self._members, promises):
+            if choice := seals.proposal(command.acceptors, promises):
                 yield _next_round(state, index, answers, Phase.PROPOSING, choice=choice)
-        elif command.choice and seals.is_chosen(command.choice, self._members, answers):
+        elif command.choice and seals.is_chosen(command.choice, command.acceptors, answers):
             yield _announced(state, index, command.choice)
 
     def _seals(self, state: State, index: int, answers: Mapping[NodeId, Standing]) -> Iterator[State]:
         command, kind = state.commands[index], self._scope.commands[index]
-        has_quorums = all(seals.is_quorum(members, answers) for members in self._members)
+        listed = _listed(answers)
+        ids = tuple(c for c in range(len(self._members)) if c or listed or not self._scope.adds)
+        acceptors = command.acceptors or tuple(self._members[cluster] for cluster in ids)
+        answers = {me: answers[me] for me in chain(*acceptors) if me in answers}
+        has_quorums = all(seals.is_quorum(members, answers) for members in acceptors)
         if not answers or not (has_quorums or self._without == "quorum"):
             return
         if command.phase == Phase.ASKING:
@@ -248,7 +258,8 @@ class SealSearch(BreadthFirstSearch[State]):
                 lives = ((0, 1),) if command.has_heard_of_life else ()
                 number = seals.next_number(answers.values(), above=2 if kind == "restore" else 0)
                 seal = Seal(number, str(index), lives=lives, is_voted_on=kind != "old reset")
-                yield _next_round(state, index, answers, Phase.SEALING, seal=seal)
+                seal = replace(seal, clusters=ids, listed=listed)
+                yield _next_round(state, index, answers, Phase.SEALING, seal=seal, acceptors=acceptors)
         elif command.phase == Phase.SEALING and self._without != "confirm":
             yield _next_round(state, index, answers, Phase.CONFIRMING)
         elif kind == "old reset":  # the upgrade restarts every node, so a learner must ask again
@@ -268,9 +279,14 @@ class SealSearch(BreadthFirstSearch[State]):
     def _finds_a_seal(self, state: State, index: int, answers: Mapping[NodeId, Standing]) -> Iterator[State]:
         if seal := max((seal for own in answers.values() for seal in own.seals), default=None):
             ballot = 1 + max(own.vote(seal.id).promised for own in answers.values())
-            asked = seals.to_ask(seal, self._members, answers)
-            seal = state.commands[int(seal.id)].seal
-            yield _next_round(state, index, asked, Phase.PROMISING, seal=seal, ballot=ballot)
+            acceptors = self._acceptors(seal, answers)
+            asked = seals.to_ask(seal, acceptors, answers)
+            found = {"seal": state.commands[int(seal.id)].seal, "acceptors": acceptors}
+            yield _next_round(state, index, asked, Phase.PROMISING, ballot=ballot, **found)
+
+    def _acceptors(self, seal: Seal, answers: Mapping[NodeId, Standing]) -> tuple[tuple[NodeId, ...], ...]:
+        later = seals.later_clusters(seal, _listed(answers), answers)
+        return (*(self._members[cluster] for cluster in seal.clusters), *map(tuple, later))
 
     def _retires_a_cluster(self, state: State) -> Iterator[State]:
         """The last cluster tells the others that it retires, in Welcomes that carry its withdrawals too."""
@@ -318,6 +334,7 @@ class SealSearch(BreadthFirstSearch[State]):
         """The seal arrives after its command has gone on. Other late requests equal unanswered ones."""
         host, command = state.nodes[me].host, state.commands[index]
         is_late = command.phase > Phase.SEALING and command.seal.id == str(index)
+        is_late &= self._cluster_of[me] in command.seal.clusters
         if is_late and self._may_seal(host, index) and 0 <= host.own.incarnation < command.seal.number:
             yield self._stored(state, me, replace(host.own, seals=(*host.own.seals, command.seal)))
 
@@ -339,6 +356,17 @@ class SealSearch(BreadthFirstSearch[State]):
             is_told = role == "voter" and bool(seal.lives) and self._without != "seal-lives"
             news = {"is_latecomer": role == "latecomer", "knows_life": node.host.knows_life or is_told}
             yield self._stored(state, me, _begun(own, seal, role), **news)
+
+    def _learns_of_the_addition(self, state: State, me: NodeId) -> Iterator[State]:
+        """A node of the second cluster stores it, and the added node begins once it counts."""
+        own, cluster = state.nodes[me].host.own, state.nodes[me].cluster
+        if not self._scope.adds or own.seals or own.listed:
+            return
+        standings = {other: node.host.own for other, node in enumerate(state.nodes)}
+        if cluster == 1 and own.incarnation == 1:
+            yield self._stored(state, me, replace(own, listed=(_ADDED,)))
+        elif cluster == _ADDED.id and seals.counts(_ADDED, self._members[1], standings):
+            yield self._stored(state, me, _begun(own, Seal(1, _ADDED.enrolled_by, listed=(_ADDED,)), "voter"))
 
     def _loses_its_disk(self, state: State, me: NodeId) -> Iterator[State]:
         """A majority of the cluster keeps its disks and votes, unless it had none when the search began."""
@@ -380,11 +408,12 @@ class SealSearch(BreadthFirstSearch[State]):
     def _votes_again(self, state: State, me: NodeId) -> Iterator[State]:
         """A learner needs an answer from every other member (rule 10 of docs/protocol/paxos.md).
 
-        They may have given it before they were sealed.
+        They may have given it before they were sealed. And it must have applied what its cluster has chosen.
         """
         node = state.nodes[me]
         own, members = node.host.own, self._members[node.cluster]
-        if own.votes or own.seals or own.incarnation < 1:
+        is_behind = self._scope.adds and own.incarnation == 1 and not own.listed
+        if own.votes or own.seals or own.incarnation < 1 or is_behind:
             return
         others = [state.nodes[other] for other in members if other != me]
         told = [other for other in others if other.told_learner == own.incarnation]
@@ -443,21 +472,25 @@ class SealSearch(BreadthFirstSearch[State]):
             )
             if is_doubled and len(unaware) >= majority(len(members)):
                 raise ViolationError("a replaced host has a majority, although its replacement votes")
-        is_healthy = all(own.votes for members in self._scope.clusters for own in members)
+        is_healthy = self._scope.adds or all(own.votes for own in chain(*self._scope.clusters))
         is_checked = is_healthy and self._without in ("", "gossip") and not any(h.is_replaced for h in hosts)
         # If a lost node of release 0.12 is heard while its seal is being withdrawn, the command is repeated.
         barred = {vote.id for h in hosts for vote in h.own.seal_votes if vote.is_final or vote.is_withdrawn}
         is_split = any(host.own.begun_by in barred for host in hosts)
-        if is_checked and not is_split and not self._is_recoverable(tuple(host.own for host in hosts)):
+        # So it is if a seal of that release names every cluster, and one of them is switched off.
+        standings = tuple(host.own for host in hosts)
+        is_blind = _SILENT in standings and any(seal.listed for own in standings for seal in own.seals)
+        if is_checked and not (is_split or is_blind) and not self._is_recoverable(standings):
             raise ViolationError("the bank stays stopped, although only one node has lost its data")
 
     def _would_propose(self, seal: Seal, answers: Mapping[NodeId, Standing]) -> Choice | None:
         """What an undisturbed ``unseal`` decides, if it reaches the nodes that give ``answers``."""
         ballot = 1 + max(own.vote(seal.id).promised for own in answers.values())
-        asked = seals.to_ask(seal, self._members, answers)
+        acceptors = self._acceptors(seal, answers)
+        asked = seals.to_ask(seal, acceptors, answers)
         promised = [me for me in asked if seals.with_vote(answers[me], seal, ballot, None)]
         promises = {me: answers[me].vote(seal.id) for me in promised}
-        return seals.known_choice(seal, answers.values()) or seals.proposal(self._members, promises)
+        return seals.known_choice(seal, answers.values()) or seals.proposal(acceptors, promises)
 
     def _possible_proposals(self, seal: Seal, hosts: tuple[Host, ...]) -> set[Choice]:
         proposals = set()
@@ -488,14 +521,19 @@ class SealSearch(BreadthFirstSearch[State]):
                 elif choice == "begin" and (role := seals.role_in(own, seal.number, seal.id, False)):
                     after[me] = _begun(own, seal, role)
             return tuple(after) != nodes and self._recovers(tuple(after))
-        up = [members for members in self._members if members[0] in standings]
+        up = [members for members in self._members if nodes[members[0]].incarnation > 0]
         has_voters = all(sum(nodes[me].votes for me in members) >= majority(len(members)) for members in up)
-        return has_voters and len({own.incarnation for own in standings.values()}) == 1
+        return has_voters and len({nodes[me].incarnation for me in chain(*up)}) == 1
 
 
 def _begun(own: Standing, seal: Seal, role: seals.Role) -> Standing:
     later = tuple(vote for vote in own.seal_votes if vote.number > seal.number)
-    return Standing(seal.number, role != "learner", seal_votes=later, begun_by=seal.id)
+    return Standing(seal.number, role != "learner", listed=seal.listed, seal_votes=later, begun_by=seal.id)
+
+
+def _listed(answers: Mapping[NodeId, Standing]) -> tuple[topology.Cluster, ...]:
+    """The added cluster, if a node of the latest incarnation lists it. Every command knows the others."""
+    return max(((own.incarnation, own.listed) for own in answers.values()), default=(0, ()))[1]
 
 
 def _with_withdrawals_of(own: Standing, peer: Standing) -> Standing:

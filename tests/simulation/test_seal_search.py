@@ -122,6 +122,10 @@ def holders_count_although_a_node_is_silent(seal, acceptors, standings):
     return [node for node, own in standings.items() if own.is_acceptor_of(seal)]
 
 
+def no_later_cluster_withdraws(seal, serving, answers):
+    return []
+
+
 RULES = [
     ("role_in", a_latecomer_is_a_learner, "lost-disks", STOPPED),
     ("role_in", every_node_begins_as_a_voter, "reset-of-five", "again, without its votes"),
@@ -140,6 +144,7 @@ RULES = [
     ("with_vote", a_vote_is_not_final, "seal-of-0.12", WITHDRAWN),
     ("is_round_valid", a_majority_withdraws_an_old_seal, "seal-of-0.12", WITHDRAWN),
     ("to_ask", holders_count_although_a_node_is_silent, "seal-of-0.12", WITHDRAWN),
+    ("later_clusters", no_later_cluster_withdraws, "retired-under-0.12", STOPPED),
 ]
 
 
@@ -158,6 +163,7 @@ def walk(search, steps):
     for step in (Step(node, name, False) for node, name in steps):
         assert step in search._possible_steps(state)
         search._check(state := search._after(state, step), step.node)
+    return state
 
 
 def turns(rounds):
@@ -208,3 +214,21 @@ def test_a_new_seal_is_not_numbered_below_a_withdrawn_one(monkeypatch):
     monkeypatch.setattr(seals, "next_number", overlooking_votes)
     with pytest.raises(ViolationError, match=OPPOSITE):
         walk(SealSearch("five"), steps)
+
+
+def test_a_cluster_that_a_reset_has_begun_does_not_count_as_later(monkeypatch):
+    """Only node 2 stores the addition. The first reset hears of it, and the second has its quorum without."""
+    scope = SCOPES["added-under-0.12"]._replace(commands=("old reset", "old reset", "unseal"))
+    monkeypatch.setitem(SCOPES, "three", scope)
+    steps = [(2, "learns of the addition")]
+    steps += turns({"old reset 1": [1, 2, 3, 0] * 3, "old reset 2": [3, 4, 0] * 3})
+    steps += [(1, "learns the choice (old reset 1)"), *turns({"unseal 3": [1, 4, 0]})]
+    assert not walk(SealSearch("three"), steps).nodes[0].is_addressed[2]
+
+    def however_it_began(seal, serving, answers):
+        return [cluster.members for cluster in serving if cluster.id not in seal.clusters]
+
+    monkeypatch.setattr(seals, "later_clusters", however_it_began)
+    steps += [*turns({"unseal 3": [1, 0] * 2}), (3, "learns the choice (old reset 2)")]
+    with pytest.raises(ViolationError, match=WITHDRAWN):
+        walk(SealSearch("three"), steps)
