@@ -143,6 +143,11 @@ def test_the_rule_for_newcomers_and_the_moves_each_have_their_gain(bench):
         assert baseline[key] == [epoch[key] for epoch in hashed["epochs"]]
 
 
+def test_a_plan_beyond_the_slack_blames_no_account_if_none_is_too_busy():
+    (note,) = report.beyond_slack({"load_imbalance_pct": 13.6, "least_imbalance_pct": 0.0}, 5)
+    assert note.endswith("exceeds the load slack of 5 %.")
+
+
 def test_a_plan_beyond_the_slack_says_what_the_largest_hub_allows(bench, tmp_path):
     generated.write(tmp_path / "hub.csv", np.array([(0, 1 + row % 5) for row in range(60)]))
     arguments = ("--dry-run", "--replay", tmp_path / "hub.csv")

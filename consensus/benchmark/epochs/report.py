@@ -71,9 +71,10 @@ def beyond_slack(summary: Mapping[str, Any], slack_pct: float) -> list[str]:
         return []
     note = (
         f"Our plans left an imbalance of {summary['load_imbalance_pct']:.1f} %, which exceeds the load slack "
-        f"of {slack_pct:g} %. Because of the busiest account, no plan could go below "
-        f"{summary['least_imbalance_pct']:.1f} %."
+        f"of {slack_pct:g} %."
     )
+    if least_pct := round(summary["least_imbalance_pct"], 1):
+        note += f" Because of the busiest account, no plan could go below {least_pct:.1f} %."
     return [note]
 
 
