@@ -32,7 +32,7 @@ from bankweb.tasks import finish, start
 from consensus.client.errors import OperatorError
 from consensus.client.exclusive import Claim
 from consensus.client.rest import SCENARIO_HEADER
-from consensus.client.sealing import NoQuorumError, Sealing, UnconfirmedError
+from consensus.client.sealing import OUTCOMES, NoQuorumError, Sealing, UnconfirmedError
 from consensus.protocol.faults import ENDING, NODE_ACTIONS, LinkFault, NodeAction
 from consensus.protocol.seals import next_number
 from consensus.protocol.types import ClusterId, NodeId
@@ -315,7 +315,8 @@ class SealsLeftBehind(Listener):
             try:
                 async with _sealing() as sealing:  # refused while the command that has sealed them runs
                     for seal, choice, obstacle in await sealing.unseal():
-                        _log.info("%s had left a seal: %s", seal.title, obstacle or f"{choice} is chosen")
+                        outcome = OUTCOMES[choice] if choice and not obstacle else f"It stays: {obstacle}"
+                        _log.warning("%s had left a seal. %s", seal.title, outcome)
             except Problem as problem:
                 _log.info("the nodes stay sealed for now: %s", problem)
             pause_s = min(2 * pause_s, SETTLE_PAUSE_MAX_S)

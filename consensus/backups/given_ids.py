@@ -25,11 +25,13 @@ def keep(topology: Topology, answers: Answers, contents: Contents, report: Repor
     last = max(saved, _last_given(topology, answers))
     if last > saved:
         _add(contents.states, last)
-        report(f"The accounts {saved + 1} to {last} were opened after the backup. They stay, and are empty.")
+        further = f"accounts {saved + 1} to {last}" if last > saved + 1 else f"account {last}"
+        report(f"The bank has opened {further}, which the backup lacks. Each stays, with the balance 0.")
     if not _has_seen_all(topology, answers, contents):
         report(
-            f"These nodes cannot tell whether accounts after {last} were opened since the backup. "
-            f"The ids from {last + 1} on will be given anew."
+            "Since the backup, the bank was reset, restored or rebuilt, so it may have forgotten ids after "
+            f"{last}. The ids from {last + 1} on will be given anew. If your programs have stored any of "
+            "them, open accounts up to the highest before they resume."
         )
 
 

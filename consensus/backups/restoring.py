@@ -29,6 +29,7 @@ from consensus.client.admin_client import RESET_TIMEOUT_S, AdminClient
 from consensus.client.errors import OperatorError
 from consensus.core.bank.state import BankState
 from consensus.core.replica.transfer import OutgoingTransfer
+from consensus.protocol.seals import Choice
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import NodeId
 from consensus.supervisor.consistent_cut import BankCut, CutError, take_cut
@@ -109,21 +110,25 @@ async def restore(
             if books:
                 await books.conclude(archive, restored.incarnation)
     except asyncio.CancelledError:
-        report(await _effect_after_interruption(command))
+        if await _settle_after_interruption(command, report) != "withdraw" and books:
+            books.failure = "the site may lack some of the backup's keys"
         raise
     return contents.metadata._replace(total=restored.total)
 
 
-async def _effect_after_interruption(command: sealing.Sealing | None) -> str:
+async def _settle_after_interruption(command: sealing.Sealing | None, report: Report) -> Choice | None:
     """Finish or withdraw an interrupted restore, so that no node stays sealed, and say which it was."""
     if command is None or command.seal is None:
-        return f"Interrupted: {EFFECTS['withdraw']}."
+        report(f"Interrupted: {EFFECTS['withdraw']}.")
+        return "withdraw"
     try:
         _, choice, obstacle = await command.settle(command.seal)
     except OperatorError as error:
         choice, obstacle = None, str(error)
     remedy = f" But {obstacle}. Start what is missing, and run `{project.command('unseal')}`."
-    return f"Interrupted: {EFFECTS[choice or command.choice]}.{remedy if obstacle else ''}"
+    choice = choice or command.choice
+    report(f"Interrupted: {EFFECTS[choice]}.{remedy if obstacle else ''}")
+    return choice
 
 
 async def restore_only_keys(fleet: AdminClient, path: Path, books: site_books.Restoration) -> None:

@@ -75,7 +75,7 @@ async def _restore(options: dict[str, Any]) -> int:
         try:
             return await (_add_only_keys if options.get("only_keys") else _restore_all)(admin, books, options)
         except asyncio.CancelledError:
-            to_stderr(f"If it has taken effect, the site may still lack keys. {_how_to_add_keys(options)}")
+            _warn_of_missing_keys(books, options)
             raise
         finally:  # a repeated command would find these users, and not list them
             if names := ", ".join(books.added_people):

@@ -9,14 +9,10 @@ import sys
 from typing import Any
 
 from consensus.cli.common import command, target_bank
-from consensus.client.sealing import Sealing
+from consensus.client.sealing import OUTCOMES, Sealing
 from consensus.wording import numbered
 
 TITLE = "An unsealing"
-OUTCOMES = {
-    "begin": "That command is now finished: the bank has begun anew, and its former data are gone.",
-    "withdraw": "It is withdrawn, and the data are kept.",
-}
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -44,7 +40,7 @@ async def _unseal(options: dict[str, Any]) -> int:
                 "unseal", f"{seal.title} has left a seal, which stays on some nodes: {obstacle}"
             )
     if not results:
-        sys.stdout.write("No node that answers is sealed.\n")
+        sys.stdout.write("No node that answers is sealed. If a site has freed them, its log says how.\n")
     if silent := [node for node in admin.topology.nodes if node not in sealing.nodes]:
         sys.stdout.write(f"No answer came from {numbered('node', silent)}; run this again once all are up.\n")
     return command.EXIT_FAILED if any(each.obstacle for each in results) else 0

@@ -30,6 +30,10 @@ from consensus.wording import numbered
 
 ASK_TIMEOUT_S: Final = 5.0
 WRITE_TIMEOUT_S: Final = 15.0
+OUTCOMES: Final = {
+    "begin": "That command is now finished: the bank has begun anew, and its former data are gone.",
+    "withdraw": "It is withdrawn, and the data are kept.",
+}
 
 type Call = Callable[..., Awaitable[Any]]
 """The type of a function that sends an operator's command to a node, such as ``AdminClient.call``.

@@ -63,6 +63,16 @@ async def test_a_restore_keeps_the_ids_that_were_opened_after_its_backup(bank, s
 
 
 @on_virtual_bank(SINGLES)
+async def test_a_repeated_restore_keeps_the_id_and_says_why_it_is_not_sure(bank):
+    await save(bank)
+    assert await opened(bank) == range(31, 32)
+    assert "opened account 31," in await restore(bank)
+    said = await restore(bank)
+    assert "opened account 31," in said and "was reset, restored or rebuilt" in said
+    assert await opened(bank) == range(32, 33)
+
+
+@on_virtual_bank(SINGLES)
 async def test_after_a_reset_the_ids_begin_anew_and_a_restore_says_so(bank):
     async with bank.client(raises=True) as client, bank.admin() as admin:
         await client.open_accounts(2)

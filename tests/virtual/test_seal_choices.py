@@ -380,6 +380,7 @@ async def test_after_ctrl_c_a_restore_says_whether_it_has_taken_effect(bank, ste
     await save(bank)
     assert await pays(bank)
     call, said = AdminClient.call, []
+    books = mock.AsyncMock(failure="")
 
     async def call_or_interrupt(admin, node, name, **arguments):
         if name == step and node > 1 and not task.cancelling():
@@ -389,8 +390,9 @@ async def test_after_ctrl_c_a_restore_says_whether_it_has_taken_effect(bank, ste
 
     async with bank.admin() as admin:
         with mock.patch.object(AdminClient, "call", call_or_interrupt):
-            task = asyncio.create_task(restoring.restore(admin, bank.folder / "backup", said.append))
-            await asyncio.wait([task])
+            restored = restoring.restore(admin, bank.folder / "backup", said.append, books=books)
+            await asyncio.wait([task := asyncio.create_task(restored)])
+    assert ("may lack" in books.failure) == has_taken_effect
     assert task.cancelled() and restoring.EFFECTS["begin" if has_taken_effect else "withdraw"] in said[-1]
     await until(lambda: not any(node.folder.seals for node in bank.nodes.values()))
     assert await has_kept_the_payment(bank) != has_taken_effect
