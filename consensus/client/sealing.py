@@ -218,6 +218,12 @@ class Sealing:
         members = list(chain(*acceptors))
         asked = {node: answers[node] for node in members if node in answers}
         lives, ids = tuple(self._lives.items()), tuple(cluster.id for cluster in clusters)
+        if others := seals.left_out(ids, asked.values()):
+            sealed = [node for node, own in asked.items() if seals.left_out(ids, [own])]
+            raise OperatorError(
+                f"an earlier command has left a seal; run `{project.command('unseal')}` first. If that "
+                f"fails, empty the nodes of {numbered('cluster', others)}, and {numbered('node', sealed)}"
+            )
         listed = merged(self.topology.listed, self.adopted)
         seal = Seal(number, self.id, self._title, has_upload, False, lives, ids, listed, is_voted_on=True)
         self.seal = seal

@@ -119,6 +119,14 @@ def counts(change: Cluster, members: Collection[NodeId], standings: Mapping[Node
     return is_quorum(members, {node: own for node, own in standings.items() if has_stored(own)})
 
 
+def left_out(clusters: Collection[ClusterId], standings: Collection[Standing]) -> list[ClusterId]:
+    """The clusters that a node's seal names, but that a command which stops ``clusters`` would not stop.
+
+    The command must give up, since they may begin that seal's incarnation, and would then go on serving it.
+    """
+    return sorted({id for own in standings for seal in own.seals for id in seal.clusters} - set(clusters))
+
+
 def next_number(standings: Collection[Standing], above: int = 0) -> int:
     """The number for a new seal. It is not below a withdrawn one, so its voters need not know of that."""
     voted_on = (vote.number for own in standings for vote in own.seal_votes)

@@ -97,6 +97,7 @@ SCOPES: Final = {
     "lost-majority": Scope(((_VOTER, _LEARNER, _EMPTY),), ("reset", "unseal")),
     "seal-of-0.12": Scope((_THREE,), ("old reset", "unseal"), replaces=True),
     "added-under-0.12": Scope(((_EMPTY,), _THREE), ("old reset", "unseal"), adds=True),
+    "reset-while-adding": Scope(((_EMPTY,), _THREE), ("old reset", "reset"), losses=0, adds=True),
     "retired-under-0.12": Scope(((_EMPTY,), _THREE, (_VOTER,)), ("old reset",), retires=True, adds=True),
     "two-inits": Scope(((_EMPTY,) * 3,), ("init", "init")),
 }
@@ -254,7 +255,8 @@ class SealSearch(BreadthFirstSearch[State]):
         if not answers or not (has_quorums or self._without == "quorum"):
             return
         if command.phase == Phase.ASKING:
-            if not (kind == "init" and any(own.incarnation for own in answers.values())):
+            is_refused = kind != "old reset" and seals.left_out(ids, answers.values())
+            if not (is_refused or (kind == "init" and any(own.incarnation for own in answers.values()))):
                 lives = ((0, 1),) if command.has_heard_of_life else ()
                 number = seals.next_number(answers.values(), above=2 if kind == "restore" else 0)
                 seal = Seal(number, str(index), lives=lives, is_voted_on=kind != "old reset")
@@ -477,9 +479,9 @@ class SealSearch(BreadthFirstSearch[State]):
         # If a lost node of release 0.12 is heard while its seal is being withdrawn, the command is repeated.
         barred = {vote.id for h in hosts for vote in h.own.seal_votes if vote.is_final or vote.is_withdrawn}
         is_split = any(host.own.begun_by in barred for host in hosts)
-        # So it is if a seal of that release names every cluster, and one of them is switched off.
+        # So it is if even the added cluster holds a seal of that release, and a cluster is switched off.
         standings = tuple(host.own for host in hosts)
-        is_blind = _SILENT in standings and any(seal.listed for own in standings for seal in own.seals)
+        is_blind = self._scope.adds and _SILENT in standings and bool(standings[_ADDED.id].seals)
         if is_checked and not (is_split or is_blind) and not self._is_recoverable(standings):
             raise ViolationError("the bank stays stopped, although only one node has lost its data")
 

@@ -126,6 +126,10 @@ def no_later_cluster_withdraws(seal, serving, answers):
     return []
 
 
+def no_cluster_is_left_out(clusters, standings):
+    return []
+
+
 RULES = [
     ("role_in", a_latecomer_is_a_learner, "lost-disks", STOPPED),
     ("role_in", every_node_begins_as_a_voter, "reset-of-five", "again, without its votes"),
@@ -145,6 +149,7 @@ RULES = [
     ("is_round_valid", a_majority_withdraws_an_old_seal, "seal-of-0.12", WITHDRAWN),
     ("to_ask", holders_count_although_a_node_is_silent, "seal-of-0.12", WITHDRAWN),
     ("later_clusters", no_later_cluster_withdraws, "retired-under-0.12", STOPPED),
+    ("left_out", no_cluster_is_left_out, "reset-while-adding", STOPPED),
 ]
 
 

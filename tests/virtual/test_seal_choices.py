@@ -3,7 +3,7 @@
 import asyncio
 import json
 import logging
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import replace
 from unittest import mock
 
@@ -16,10 +16,12 @@ from consensus.client.admin_client import AdminClient
 from consensus.client.errors import OperatorError
 from consensus.client.operations import formation
 from consensus.client.sealing import UnconfirmedError
+from consensus.core.step_io import Retire
 from consensus.node.runtime import Node
 from consensus.protocol.topology_hosts import with_new_cluster
 from tests.virtual.bank import on_virtual_bank, until
-from tests.virtual.test_heirs import add_cluster, switch_off
+from tests.virtual.test_export import kill
+from tests.virtual.test_heirs import add_cluster, drain, switch_off
 from tests.virtual.test_history_backups import named
 from tests.virtual.test_restores import INITIAL, SAVED, THREE, balances, lose_disk, restore, save
 from tests.virtual.test_seals import SIX, has_kept_the_payment, leave_seals, losing, part, pays, reset, unseal
@@ -261,10 +263,10 @@ async def test_a_seal_is_settled_although_it_names_a_cluster_that_the_nodes_have
 @on_virtual_bank(replace(THREE, init=True))
 async def test_init_names_the_nodes_to_empty_if_a_later_restore_has_left_their_seal_behind(bank):
     await seal_a_cluster_that_only_node_1_lists(bank, [4, 5, 6])
-    bank.kill(1), bank.start(3)
+    await lose_disk(bank, 1, 2)
+    bank.start(3)
     await asyncio.sleep(3)
     await restore(bank)
-    bank.start(1)
     await asyncio.sleep(3)
     with pytest.raises(OperatorError, match="empty nodes 4, 5 and 6"):
         await formation.form(bank.topology, bank.secret)
@@ -272,6 +274,58 @@ async def test_init_names_the_nodes_to_empty_if_a_later_restore_has_left_their_s
     await formation.form(bank.topology, bank.secret)
     await bank.healthy()
     assert await has_kept_the_payment(bank)
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+@on_virtual_bank(replace(THREE, init=True))
+async def test_a_restore_leaves_no_added_cluster_behind_that_an_earlier_one_may_have_begun(bank, is_lost):
+    await seal_a_cluster_that_only_node_1_lists(bank, [1, 2, 4, 5, 6])
+    bank.kill(1)
+    async with bank.admin() as admin:
+        await admin.ask([4, 5, 6], "begin", id=bank.nodes[2].folder.seals[0].id)
+    kill(bank, 4, 5, 6), bank.start(3)
+    await asyncio.sleep(2)
+    with pytest.raises(restoring.UnconfirmedError, match=r"not taken effect.*unseal.*cluster 2.*node 2"):
+        await restore(bank)
+    if is_lost:
+        bank.wipe(1), bank.start(1)
+        await lose_disk(bank, 2)
+    else:
+        bank.start(1), bank.start(4), bank.start(5), bank.start(6)
+        await asyncio.sleep(2)
+    await restore(bank)
+    await asyncio.sleep(2)
+    assert len(incarnations(bank)) == 1 and await balances(bank) == SAVED
+
+
+@on_virtual_bank(SIX)
+async def test_a_reset_leaves_no_retired_cluster_behind_that_an_earlier_one_may_have_begun(bank):
+    """Only node 4 stores the retirement. The first reset does not hear of it, and only cluster 1 begins."""
+
+    async def stop_the_heir():
+        kill(bank, 5, 6)
+
+    await named(bank)
+    await drain(bank, 1, 2)
+    with ExitStack() as stack:
+        for node in (1, 2, 3, 5, 6):
+            stack.enter_context(mock.patch.object(bank.nodes[node], "_store_list"))
+        while 1 in bank.nodes[4].topology.cluster_by_id:
+            bank.leader(1).engine.step(Retire(2))
+            await asyncio.sleep(0.02)
+        bank.kill(4)
+        with losing("begin", [5, 6], stop_the_heir), pytest.raises(UnconfirmedError):
+            await reset(bank)
+    kill(bank, 1, 2, 3), bank.start(4), bank.start(5), bank.start(6)
+    await asyncio.sleep(2)
+    with suppress(OperatorError):
+        await reset(bank)
+    kill(bank, 4, 5, 6), bank.start(1), bank.start(2), bank.start(3)
+    await asyncio.sleep(3)
+    assert await pays(bank)
+    bank.start(4), bank.start(5), bank.start(6)
+    await asyncio.sleep(3)
+    assert await has_kept_the_payment(bank), "a cluster has served an incarnation that the bank had left"
 
 
 @on_virtual_bank(replace(THREE, init=True))
