@@ -54,6 +54,7 @@ _SILENT: Final = Standing(-1, votes=False)
 _NOBODY: Final = -1
 _VOTER, _LEARNER, _EMPTY = Standing(1, votes=True), Standing(1, votes=False), Standing(0, votes=False)
 _THREE: Final = (_VOTER,) * 3
+_CHANGING: Final = ((_EMPTY,), _THREE)
 _ADDED: Final = topology.Cluster(0, (topology.Node(0, "", 0),), 1, 0, enrolled_by="addition")
 
 
@@ -79,8 +80,11 @@ class Scope(NamedTuple):
     """Whether the first disk is lost with its host, which is replaced, and may return."""
     retires: bool = False
     """Whether the last cluster may retire and be switched off."""
-    adds: bool = False
-    """Whether the first cluster is one empty node, whose addition the second has chosen but not stored."""
+    change: Literal["", "addition", "retirement"] = ""
+    """What the second cluster has chosen for the first, but not yet stored. The first is one empty node.
+
+    To keep such a search small, a command starts only once the one before has confirmed its seal.
+    """
 
 
 SCOPES: Final = {
@@ -96,9 +100,10 @@ SCOPES: Final = {
     "reset-after-replacing": Scope((_THREE,), ("reset",), replaces=True),
     "lost-majority": Scope(((_VOTER, _LEARNER, _EMPTY),), ("reset", "unseal")),
     "seal-of-0.12": Scope((_THREE,), ("old reset", "unseal"), replaces=True),
-    "added-under-0.12": Scope(((_EMPTY,), _THREE), ("old reset", "unseal"), adds=True),
-    "reset-while-adding": Scope(((_EMPTY,), _THREE), ("old reset", "reset"), losses=0, adds=True),
-    "retired-under-0.12": Scope(((_EMPTY,), _THREE, (_VOTER,)), ("old reset",), retires=True, adds=True),
+    "added-under-0.12": Scope(_CHANGING, ("old reset", "unseal"), change="addition"),
+    "retired-under-0.12": Scope((*_CHANGING, (_VOTER,)), ("old reset",), retires=True, change="addition"),
+    "resets-while-adding": Scope(_CHANGING, ("reset", "reset"), losses=0, change="addition"),
+    "resets-while-retiring": Scope(_CHANGING, ("reset", "reset"), losses=0, change="retirement"),
     "two-inits": Scope(((_EMPTY,) * 3,), ("init", "init")),
 }
 
@@ -211,12 +216,12 @@ class SealSearch(BreadthFirstSearch[State]):
             for me in range(len(state.nodes)):
                 for action in (self._answers, self._takes_a_late_seal, self._learns_the_choice):
                     add(me + 1, action, me, index, of=name)
-            if kind == "old reset" and not state.commands[index].is_confirmed:
-                break  # an upgrade ends it, and if that comes before this point, nobody can begin
+            if (kind == "old reset" or self._scope.change) and not state.commands[index].is_confirmed:
+                break  # nobody can begin before this point, and an upgrade ends an old reset
         for me in range(len(state.nodes)):
             for act in (self._loses_its_disk, self._changes_host, self._tells_the_learner, self._votes_again):
                 add(me + 1, act, me)
-            add(me + 1, self._learns_of_the_addition, me)
+            add(me + 1, self._learns_of_the_change, me)
         add(0, self._retires_a_cluster)
         return iter(self._next)
 
@@ -248,7 +253,8 @@ class SealSearch(BreadthFirstSearch[State]):
     def _seals(self, state: State, index: int, answers: Mapping[NodeId, Standing]) -> Iterator[State]:
         command, kind = state.commands[index], self._scope.commands[index]
         listed = _listed(answers)
-        ids = tuple(c for c in range(len(self._members)) if c or listed or not self._scope.adds)
+        is_first_omitted = self._scope.change == ("retirement" if listed else "addition")
+        ids = tuple(range(is_first_omitted, len(self._members)))
         acceptors = command.acceptors or tuple(self._members[cluster] for cluster in ids)
         answers = {me: answers[me] for me in chain(*acceptors) if me in answers}
         has_quorums = all(seals.is_quorum(members, answers) for members in acceptors)
@@ -359,15 +365,16 @@ class SealSearch(BreadthFirstSearch[State]):
             news = {"is_latecomer": role == "latecomer", "knows_life": node.host.knows_life or is_told}
             yield self._stored(state, me, _begun(own, seal, role), **news)
 
-    def _learns_of_the_addition(self, state: State, me: NodeId) -> Iterator[State]:
-        """A node of the second cluster stores it, and the added node begins once it counts."""
+    def _learns_of_the_change(self, state: State, me: NodeId) -> Iterator[State]:
+        """A node of the second cluster stores it, and an added node begins once it counts."""
         own, cluster = state.nodes[me].host.own, state.nodes[me].cluster
-        if not self._scope.adds or own.seals or own.listed:
+        if not self._scope.change or own.seals or own.listed:
             return
         standings = {other: node.host.own for other, node in enumerate(state.nodes)}
+        is_added = cluster == _ADDED.id and self._scope.change == "addition"
         if cluster == 1 and own.incarnation == 1:
             yield self._stored(state, me, replace(own, listed=(_ADDED,)))
-        elif cluster == _ADDED.id and seals.counts(_ADDED, self._members[1], standings):
+        elif is_added and seals.counts(_ADDED, self._members[1], standings):
             yield self._stored(state, me, _begun(own, Seal(1, _ADDED.enrolled_by, listed=(_ADDED,)), "voter"))
 
     def _loses_its_disk(self, state: State, me: NodeId) -> Iterator[State]:
@@ -414,7 +421,7 @@ class SealSearch(BreadthFirstSearch[State]):
         """
         node = state.nodes[me]
         own, members = node.host.own, self._members[node.cluster]
-        is_behind = self._scope.adds and own.incarnation == 1 and not own.listed
+        is_behind = self._scope.change and own.incarnation == 1 and not own.listed
         if own.votes or own.seals or own.incarnation < 1 or is_behind:
             return
         others = [state.nodes[other] for other in members if other != me]
@@ -474,14 +481,14 @@ class SealSearch(BreadthFirstSearch[State]):
             )
             if is_doubled and len(unaware) >= majority(len(members)):
                 raise ViolationError("a replaced host has a majority, although its replacement votes")
-        is_healthy = self._scope.adds or all(own.votes for own in chain(*self._scope.clusters))
+        is_healthy = self._scope.change or all(own.votes for own in chain(*self._scope.clusters))
         is_checked = is_healthy and self._without in ("", "gossip") and not any(h.is_replaced for h in hosts)
         # If a lost node of release 0.12 is heard while its seal is being withdrawn, the command is repeated.
         barred = {vote.id for h in hosts for vote in h.own.seal_votes if vote.is_final or vote.is_withdrawn}
         is_split = any(host.own.begun_by in barred for host in hosts)
         # So it is if even the added cluster holds a seal of that release, and a cluster is switched off.
         standings = tuple(host.own for host in hosts)
-        is_blind = self._scope.adds and _SILENT in standings and bool(standings[_ADDED.id].seals)
+        is_blind = self._scope.change and _SILENT in standings and bool(standings[_ADDED.id].seals)
         if is_checked and not (is_split or is_blind) and not self._is_recoverable(standings):
             raise ViolationError("the bank stays stopped, although only one node has lost its data")
 
@@ -534,7 +541,7 @@ def _begun(own: Standing, seal: Seal, role: seals.Role) -> Standing:
 
 
 def _listed(answers: Mapping[NodeId, Standing]) -> tuple[topology.Cluster, ...]:
-    """The added cluster, if a node of the latest incarnation lists it. Every command knows the others."""
+    """The changed cluster, if a node of the latest incarnation has stored the change."""
     return max(((own.incarnation, own.listed) for own in answers.values()), default=(0, ()))[1]
 
 

@@ -149,7 +149,8 @@ RULES = [
     ("is_round_valid", a_majority_withdraws_an_old_seal, "seal-of-0.12", WITHDRAWN),
     ("to_ask", holders_count_although_a_node_is_silent, "seal-of-0.12", WITHDRAWN),
     ("later_clusters", no_later_cluster_withdraws, "retired-under-0.12", STOPPED),
-    ("left_out", no_cluster_is_left_out, "reset-while-adding", STOPPED),
+    ("left_out", no_cluster_is_left_out, "resets-while-adding", STOPPED),
+    ("left_out", no_cluster_is_left_out, "resets-while-retiring", STOPPED),
 ]
 
 
@@ -225,7 +226,7 @@ def test_a_cluster_that_a_reset_has_begun_does_not_count_as_later(monkeypatch):
     """Only node 2 stores the addition. The first reset hears of it, and the second has its quorum without."""
     scope = SCOPES["added-under-0.12"]._replace(commands=("old reset", "old reset", "unseal"))
     monkeypatch.setitem(SCOPES, "three", scope)
-    steps = [(2, "learns of the addition")]
+    steps = [(2, "learns of the change")]
     steps += turns({"old reset 1": [1, 2, 3, 0] * 3, "old reset 2": [3, 4, 0] * 3})
     steps += [(1, "learns the choice (old reset 1)"), *turns({"unseal 3": [1, 4, 0]})]
     assert not walk(SealSearch("three"), steps).nodes[0].is_addressed[2]
