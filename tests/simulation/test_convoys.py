@@ -1,11 +1,14 @@
 """Convoys, in banks that are stepped by hand and under planted defects. The model checks every step."""
 
 import pytest
+from msgspec.structs import replace
 
+from consensus.core.proposal_queue import member_integers
+from consensus.core.replica.convoys import conditions_at_participants
 from consensus.core.step_io import Move
 from consensus.core.tracing import id_traced_like, in_sample
 from consensus.protocol.messages.client import Refusal, ResolveRequest, Status, Submit
-from consensus.protocol.messages.entries import Condition, EvictSessions, Item
+from consensus.protocol.messages.entries import Condition, CrossItem, EvictSessions, Item
 from consensus.protocol.messages.txn import TxDecision, TxVote
 from consensus.protocol.topology import Limits
 from consensus.protocol.types import CONVOY_SUFFIX, TxId
@@ -302,6 +305,19 @@ def test_a_member_may_depend_on_a_commit_that_hands_its_account_over():
     bank.request(1, Submit(SESSION, 0, chain))
     bank.hop(4)
     assert (set(bank.client.status_by_number.values()), commits_begun(bank)) == ({0}, 2)
+
+
+@pytest.mark.parametrize(("last", "status"), [(2, 0), (1, Status.CONDITION_FAILED)])
+def test_a_participant_checks_the_version_that_each_member_expects(last, status):
+    members = [[(1, -1, 11, 1), (11, Condition.VERSION_EQUALS, version)] for version in (0, 1, last)]
+    assert [each.status for each in submit(DistantBank(), *members)] == [0, 0, status]
+
+
+def test_the_bound_on_a_members_size_covers_the_conditions_that_its_debits_add():
+    items = [CrossItem(n, 0, (1, 3, 11 + n, -1, 21 + n, -1, 31 + n, -1), (1, 2, 3, 4)) for n in range(5)]
+    added = conditions_at_participants(items, own=1)
+    deposits = [replace(item, legs=tuple(map(abs, item.legs))) for item in items]
+    assert sum(map(member_integers, items)) - sum(map(member_integers, deposits)) >= len(added) == 45
 
 
 def test_extreme_conditions_of_members_fail_only_these():

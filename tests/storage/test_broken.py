@@ -28,6 +28,16 @@ def test_writes_fail_until_the_fault_is_cleared(tmp_path: Path, kind: str, expec
     os.close(fd)
 
 
+def test_a_fault_ends_by_itself(tmp_path: Path) -> None:
+    files = BreakableFiles()
+    fd = files.open(tmp_path / "file")
+    files.break_("fail", span_ms=1)
+    time.sleep(0.01)
+    files.write(fd, b"later", 0)
+    assert (tmp_path / "file").read_bytes() == b"later"
+    os.close(fd)
+
+
 def test_stalled_write_completes_after_the_stall(tmp_path: Path) -> None:
     files = BreakableFiles()
     fd = files.open(tmp_path / "file")
