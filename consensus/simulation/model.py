@@ -5,6 +5,7 @@ fast, and remembers every past balance and outcome. Its balances are the committ
 transaction locks accounts, but changes no balance before its decision.
 """
 
+from collections.abc import Container
 from functools import cached_property
 from itertools import batched
 
@@ -575,7 +576,7 @@ class Bank(ModelState):
             session = self.sessions.get(tx.session)
             if session is None or not session.may_run(tx.number):
                 return
-            if self.is_held(tx) or tx in self.unfinished_commits or _run_on(states, item):
+            if self.is_held(tx) or tx in self.unfinished_commits or _run_on(states, item, [self.cluster_id]):
                 return
         tx = TxId(convoy.session, whole.number)
         self.held[tx] = Held(self.cluster_id, self.slot, own_legs, whole.legs, whole.homes)
@@ -598,7 +599,7 @@ class Bank(ModelState):
                 states.setdefault(account, (version - bool(delta), balance - delta))
         self._commit(held.legs, changed_accounts)
         for member, item in members.items():
-            if status := _run_on(states, item):
+            if status := _run_on(states, item, item.homes):
                 raise ModelError(f"{member} commits in a convoy despite {Status(status).name.lower()}")
             self._end_member(member, Status.COMMITTED, item, states)
 
@@ -615,7 +616,7 @@ class Bank(ModelState):
         in_turn = dict(voted)
         for member, item in members.items():
             if row.status in (Status.INSUFFICIENT_FUNDS, Status.CONDITION_FAILED):
-                if _run_on(in_turn, item) and (status := _run_on(dict(voted), item)):
+                if _run_on(in_turn, item, row.parts) and (status := _run_on(dict(voted), item, row.parts)):
                     self._end_member(member, status, item, own | voted)
             elif row.status == Status.PARTICIPANT_UNAVAILABLE:
                 if set(item.homes) & set(row.parts or item.homes):
@@ -634,20 +635,22 @@ class Bank(ModelState):
             self._record_outcome(member.session, session, member.number, Verdict(status, self.slot, values))
 
 
-def _run_on(states: dict[AccountId, tuple[int, int]], item: CrossItem) -> int:
+def _run_on(states: dict[AccountId, tuple[int, int]], item: CrossItem, clusters: Container[ClusterId]) -> int:
     """Run ``item`` on ``states``, which maps accounts to (version, balance), and return its status.
 
-    Legs on other accounts are ignored. If the transaction commits, ``states`` is updated.
+    Only its legs in ``clusters`` count, since the members of a convoy may disagree on where an account is.
+    If the transaction commits, ``states`` is updated.
     """
-    legs = [(account, delta) for account, delta in _pairs(item.legs) if account in states]
-    if any(states[account][1] + delta < 0 for account, delta in legs):
+    placed = zip(_pairs(item.legs), item.homes, strict=True)
+    legs = {account: delta for (account, delta), home in placed if home in clusters and account in states}
+    if any(states[account][1] + delta < 0 for account, delta in legs.items()):
         return Status.INSUFFICIENT_FUNDS
     for account, kind, value in batched(item.conditions, 3):
-        if account in states and kind == Condition.BALANCE_AT_LEAST and states[account][1] < value:
+        if account in legs and kind == Condition.BALANCE_AT_LEAST and states[account][1] < value:
             return Status.INSUFFICIENT_FUNDS
-        if account in states and kind == Condition.VERSION_EQUALS and states[account][0] != value:
+        if account in legs and kind == Condition.VERSION_EQUALS and states[account][0] != value:
             return Status.CONDITION_FAILED
-    for account, delta in legs:
+    for account, delta in legs.items():
         states[account] = (states[account][0] + bool(delta), states[account][1] + delta)
     return Status.COMMITTED
 

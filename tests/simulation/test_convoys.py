@@ -509,3 +509,9 @@ def test_a_waiter_whose_payer_moves_away_is_sent_there_at_once():
     bank.step(1, Move(b"a plan", 0, 2, (2,)))
     bank.hop(10)
     assert [(each.numbers, each.reason) for each in bank.refusals(1)] == [([3], Refusal.WRONG_OWNER)]
+
+
+@pytest.mark.long
+def test_a_vote_aborts_no_member_that_expected_the_account_in_another_cluster():
+    """In this run, account 15 moves while two members wait. The one with its old place has a condition."""
+    assert run_seed(670_642_472, small=False).failure is None
