@@ -54,7 +54,7 @@ class AdminClient:
     """
 
     def __init__(self, topology: Topology, secret: str) -> None:
-        self.topology = topology
+        self.topology = self._file = topology
         self.bank = ""
         """The bank identity that most nodes have reported.
 
@@ -356,6 +356,7 @@ class AdminClient:
         for command in ("heal", *(action.name for action in ENDING.values() if not action.is_on_process)):
             await self.ask(sealing.nodes, command)
         answers = await sealing.ask()
+        sealing.named.update(self._file.cluster_by_id)
         incarnation = next_number(answers.values(), above)
         await sealing.begin(answers, incarnation, has_upload=has_upload, hold_s=hold_s)
 

@@ -113,6 +113,8 @@ class Sealing:
 
         That list goes into the seal.
         """
+        self.named = set(topology.cluster_by_id)
+        """The clusters that the operator takes the bank to have."""
         self.adopted: ClusterList = ()
         """Retired clusters that a restore adds to the bank's list of clusters."""
         self._heard, self._asked = HeardList(topology), set(self.nodes)
@@ -223,6 +225,12 @@ class Sealing:
             raise OperatorError(
                 f"an earlier command has left a seal; run `{project.command('unseal')}` first. If that "
                 f"fails, empty the nodes of {numbered('cluster', others)}, and {numbered('node', sealed)}"
+            )
+        if others := seals.may_be_forgotten(self.named, self.topology, asked):
+            raise NoQuorumError(
+                f"nothing was changed: the lost disks may have listed {numbered('cluster', others)}. Start "
+                "those nodes. If they have no data, take them out of this command's topology file",
+                [],
             )
         listed = merged(self.topology.listed, self.adopted)
         seal = Seal(number, self.id, self._title, has_upload, False, lives, ids, listed, is_voted_on=True)

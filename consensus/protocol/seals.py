@@ -14,7 +14,7 @@ from typing import Literal
 import msgspec
 from msgspec.structs import replace
 
-from consensus.protocol.topology import Cluster
+from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import ClusterId, NodeId, majority
 
 type Choice = Literal["begin", "withdraw"]
@@ -125,6 +125,15 @@ def left_out(clusters: Collection[ClusterId], standings: Collection[Standing]) -
     The command must give up, since they may begin that seal's incarnation, and would then go on serving it.
     """
     return sorted({id for own in standings for seal in own.seals for id in seal.clusters} - set(clusters))
+
+
+def may_be_forgotten(
+    named: Collection[ClusterId], bank: Topology, standings: Mapping[NodeId, Standing]
+) -> list[ClusterId]:
+    """Those ``named`` clusters that the list lacks, if the registrar has lost too many disks to be sure."""
+    members = bank.registrar.members
+    is_sure = sum(standings[node].votes for node in members if node in standings) >= majority(len(members))
+    return [] if is_sure else sorted(set(named) - bank.listed_by_id.keys())
 
 
 def next_number(standings: Collection[Standing], above: int = 0) -> int:

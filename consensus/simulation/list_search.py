@@ -3,7 +3,7 @@
 A running cluster may decide a change to the list of clusters, and each of its nodes may apply it at any later
 time. Once enough nodes have stored the change, an operator's command *acts* on it: it starts the added
 cluster, or lets the retired one be switched off. A command or a node may stop for good after any step, and
-one node may lose its disk. The reset is run with the original topology file.
+one node may lose its disk. The reset is run with the original topology file, unless a majority is lost.
 
 Invariants of every state:
 
@@ -39,6 +39,7 @@ SAFEGUARDS: Final = (
     "own-list",
     "carry",
     "catch-up",
+    "named",
 )
 """The names of the protocol's safety rules that a search can switch off, to show that each is needed."""
 _EMPTY: Final = Standing(0, votes=False)
@@ -55,6 +56,8 @@ class Scope(NamedTuple):
     inits: int
     retires: bool
     """Whether the first cluster may be retired into the second."""
+    losses: int = 1
+    """If it is above 1, the first cluster loses them all before the reset, whose file names both clusters."""
 
 
 SCOPES: Final = {
@@ -63,6 +66,7 @@ SCOPES: Final = {
     "add-three": Scope((1, 3), 1, retires=False),
     "retire": Scope((1, 3), 0, retires=True),
     "add-and-retire": Scope((1, 1), 1, retires=True),
+    "add-and-forget": Scope((3, 1), 1, retires=False, losses=2),
 }
 
 
@@ -95,7 +99,7 @@ class State(Struct, frozen=True):
     acted: frozenset[Cluster] = frozenset()
     reset: Seal | None = None
     has_begun: bool = False
-    is_wiped: bool = False
+    losses: int = 0
 
 
 class ListSearch(BreadthFirstSearch[State]):
@@ -189,7 +193,9 @@ class ListSearch(BreadthFirstSearch[State]):
             for me, answer in answers.items():
                 if me in self._file.nodes or self._without != "ask-on":
                     heard.hear(answer.incarnation, answer.listed)
-            if _has_quorums(heard.topology.listed, answers):
+            named = (1, 2) if self._scope.losses > 1 and self._without != "named" else ()
+            is_refused = seals.may_be_forgotten(named, heard.topology, answers)
+            if _has_quorums(heard.topology.listed, answers) and not is_refused:
                 seal = Seal(seals.next_number(answers.values()), "reset", listed=heard.topology.listed)
                 yield replace(state, reset=seal, nodes=tuple(replace(n, answer=None) for n in state.nodes))
         else:
@@ -253,13 +259,16 @@ class ListSearch(BreadthFirstSearch[State]):
         """
         node, own = state.nodes[me], state.nodes[me].own
         members = [each.own for each in state.nodes if each.cluster == node.cluster]
-        if not state.is_wiped and (len(members) > 1 or (node.cluster == 2 and not self._scope.retires)):
-            yield _with(replace(state, is_wiped=True), me, own=_EMPTY, begun_by="", has_ticket=False)
+        may_lose = len(members) > 1 or (node.cluster == 2 and not self._scope.retires)
+        may_lose &= self._scope.losses == 1 or (node.cluster == 1 and state.reset is None)
+        if may_lose and state.losses < self._scope.losses:
+            then = replace(state, losses=state.losses + 1)
+            yield _with(then, me, own=_EMPTY, begun_by="", has_ticket=False)
         if own.incarnation and all(
             not each.seals and each.incarnation == own.incarnation for each in members
         ):
             listed = own.listed if self._without == "catch-up" else merged(own.listed, _logged(state, node))
-            if not own.votes:
+            if not own.votes and sum(each.votes for each in members) >= majority(len(members)):
                 yield _with(state, me, own=replace(own, votes=True, listed=listed), has_ticket=False)
 
     def _check(self, state: State, node: NodeId) -> None:

@@ -19,6 +19,7 @@ FINDINGS = {
     "own-list": ("add-and-reset", CROSSED),
     "carry": ("add-and-reset", CROSSED),
     "catch-up": ("add-and-reset", DROPPED),
+    "named": ("add-and-forget", DROPPED),
 }
 
 

@@ -266,7 +266,8 @@ async def test_init_names_the_nodes_to_empty_if_a_later_restore_has_left_their_s
     await lose_disk(bank, 1, 2)
     bank.start(3)
     await asyncio.sleep(3)
-    await restore(bank)
+    with mock.patch.object(bank, "topology", bank.setup.topology()):
+        await restore(bank)
     await asyncio.sleep(3)
     with pytest.raises(OperatorError, match="empty nodes 4, 5 and 6"):
         await formation.form(bank.topology, bank.secret)
@@ -290,12 +291,36 @@ async def test_a_restore_leaves_no_added_cluster_behind_that_an_earlier_one_may_
     if is_lost:
         bank.wipe(1), bank.start(1)
         await lose_disk(bank, 2)
+        bank.topology = bank.setup.topology()
     else:
         bank.start(1), bank.start(4), bank.start(5), bank.start(6)
         await asyncio.sleep(2)
     await restore(bank)
     await asyncio.sleep(2)
     assert len(incarnations(bank)) == 1 and await balances(bank) == SAVED
+
+
+@pytest.mark.parametrize("command", [reset, restore])
+@on_virtual_bank(replace(THREE, init=True))
+async def test_no_cluster_is_left_behind_whose_addition_was_lost_with_a_majority(bank, command):
+    await asyncio.sleep(0.5)
+    await formation.form(bank.topology, bank.secret)
+    await named(bank)
+    await save(bank)
+    bank.kill(3)
+    with mock.patch.object(bank, "healthy", bank.caught_up):
+        await add_cluster(bank)
+    await drain(bank, 1, 2)
+    bank.kill(4)
+    await lose_disk(bank, 1, 2)
+    bank.start(3)
+    await asyncio.sleep(3)
+    with pytest.raises((OperatorError, restoring.BackupError), match=r"nothing was changed.*cluster 2"):
+        await command(bank)
+    bank.start(4)
+    await asyncio.sleep(3)
+    await command(bank)
+    assert incarnations(bank) == {2} and await pays(bank) and await has_kept_the_payment(bank)
 
 
 @on_virtual_bank(SIX)
