@@ -193,6 +193,21 @@ class Sealing:
                 missing,
             )
 
+    def _require_no_other_cluster(self, answers: Answers) -> None:
+        """Raise NoQuorumError if a cluster that this command would not stop may be serving."""
+        ids = self.topology.cluster_by_id
+        sealed = [node for node, own in answers.items() if seals.left_out(ids, [own])]
+        forgotten = seals.may_be_forgotten(self.named, self.topology, answers)
+        if others := {*seals.left_out(ids, answers.values()), *forgotten}:
+            remedy = f"empty {numbered('node', sealed)} too" if sealed else "take them out of the file"
+            raise NoQuorumError(
+                f"nothing was changed: {numbered('cluster', others)} may still serve, although the nodes do "
+                f"not list that. Start every node, run `{project.command('unseal')}` with the present "
+                "topology file, and repeat the command. Only if that cannot be done, see to it that the "
+                f"nodes of {numbered('cluster', others)} have no data, and {remedy}",
+                [],
+            )
+
     def _missing(self, nodes: Iterable[NodeId], present: Collection[NodeId]) -> str:
         """Say which of ``nodes`` are not ``present``, and why; "" if all are."""
         if not (missing := [node for node in nodes if node not in present]):
@@ -220,18 +235,7 @@ class Sealing:
         members = list(chain(*acceptors))
         asked = {node: answers[node] for node in members if node in answers}
         lives, ids = tuple(self._lives.items()), tuple(cluster.id for cluster in clusters)
-        if others := seals.left_out(ids, asked.values()):
-            sealed = [node for node, own in asked.items() if seals.left_out(ids, [own])]
-            raise OperatorError(
-                f"an earlier command has left a seal; run `{project.command('unseal')}` first. If that "
-                f"fails, empty the nodes of {numbered('cluster', others)}, and {numbered('node', sealed)}"
-            )
-        if others := seals.may_be_forgotten(self.named, self.topology, asked):
-            raise NoQuorumError(
-                f"nothing was changed: the lost disks may have listed {numbered('cluster', others)}. Start "
-                "those nodes. If they have no data, take them out of this command's topology file",
-                [],
-            )
+        self._require_no_other_cluster(asked)
         listed = merged(self.topology.listed, self.adopted)
         seal = Seal(number, self.id, self._title, has_upload, False, lives, ids, listed, is_voted_on=True)
         self.seal = seal

@@ -286,7 +286,7 @@ async def test_a_restore_leaves_no_added_cluster_behind_that_an_earlier_one_may_
         await admin.ask([4, 5, 6], "begin", id=bank.nodes[2].folder.seals[0].id)
     kill(bank, 4, 5, 6), bank.start(3)
     await asyncio.sleep(2)
-    with pytest.raises(restoring.UnconfirmedError, match=r"not taken effect.*unseal.*cluster 2.*node 2"):
+    with pytest.raises(restoring.BackupError, match=r"nothing was changed: cluster 2.*unseal.*empty node 2"):
         await restore(bank)
     if is_lost:
         bank.wipe(1), bank.start(1)
