@@ -22,7 +22,7 @@ from django.http import HttpRequest
 
 from bankweb.identity import action_log
 from bankweb.orchestration import faults, hosts, processes
-from bankweb.orchestration.bank import no_cluster, no_node, topology
+from bankweb.orchestration.bank import load_file, no_cluster, no_node, topology
 from bankweb.orchestration.experiments import experiments
 from bankweb.orchestration.faults import FaultyLink
 from bankweb.orchestration.node_connections import Listener, connections
@@ -35,6 +35,7 @@ from consensus.client.rest import SCENARIO_HEADER
 from consensus.client.sealing import OUTCOMES, NoQuorumError, Sealing, UnconfirmedError
 from consensus.protocol.faults import ENDING, NODE_ACTIONS, LinkFault, NodeAction
 from consensus.protocol.seals import next_number
+from consensus.protocol.topology_file import TopologyError
 from consensus.protocol.types import ClusterId, NodeId
 
 _log = logging.getLogger(__name__)
@@ -234,6 +235,8 @@ async def reset(actor: str, scenario: str = "", forget_keys: ForgetKeys | None =
 async def _claim_and_reset(actor: str, scenario: str, forget_keys: ForgetKeys | None) -> str:
     await _revive_processes()
     async with _sealing() as sealing:
+        with suppress(TopologyError):  # read anew, since `retire` may have edited it
+            sealing.named.update(load_file().cluster_by_id)
         answers = await sealing.ask()
         incarnation = next_number(answers.values(), above=connections().incarnation)
 

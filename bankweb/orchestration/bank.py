@@ -24,7 +24,7 @@ class _Bank:
 @cache
 def _bank() -> _Bank:
     try:
-        return _Bank(_load())
+        return _Bank(load_file())
     except topology_file.TopologyError as error:
         raise ImproperlyConfigured(f"topology {error}") from error
 
@@ -75,7 +75,7 @@ async def look_up(identity: BankIdentity) -> bool:
     return bank.topology != former
 
 
-def _load() -> Topology:
+def load_file() -> Topology:
     file_in_data_folder = Path(settings.BANK_DATA) / "nodes.yaml"
     bundled_file = Path(settings.BASE_DIR) / "config" / "nodes.yaml"
     default_file = file_in_data_folder if file_in_data_folder.exists() else bundled_file

@@ -199,7 +199,8 @@ class Sealing:
         sealed = [node for node, own in answers.items() if seals.left_out(ids, [own])]
         forgotten = seals.may_be_forgotten(self.named, self.topology, answers)
         if others := {*seals.left_out(ids, answers.values()), *forgotten}:
-            remedy = f"empty {numbered('node', sealed)} too" if sealed else "take them out of the file"
+            edit = "take that out of the file, or set its `retired_into` there if it has retired"
+            remedy = f"empty {numbered('node', sealed)} too" if sealed else edit
             raise NoQuorumError(
                 f"nothing was changed: {numbered('cluster', others)} may still serve, although the nodes do "
                 f"not list that. Start every node, run `{project.command('unseal')}` with the present "

@@ -130,10 +130,10 @@ def left_out(clusters: Collection[ClusterId], standings: Collection[Standing]) -
 def may_be_forgotten(
     named: Collection[ClusterId], bank: Topology, standings: Mapping[NodeId, Standing]
 ) -> list[ClusterId]:
-    """Those ``named`` clusters that the list lacks, if the registrar has lost too many disks to be sure."""
+    """Those ``named`` clusters that are unlisted or retired, if the registrar has lost most of its disks."""
     members = bank.registrar.members
     is_sure = sum(standings[node].votes for node in members if node in standings) >= majority(len(members))
-    return [] if is_sure else sorted(set(named) - bank.listed_by_id.keys())
+    return [] if is_sure else sorted(set(named) - bank.cluster_by_id.keys())
 
 
 def next_number(standings: Collection[Standing], above: int = 0) -> int:

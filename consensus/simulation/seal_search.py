@@ -56,6 +56,8 @@ _VOTER, _LEARNER, _EMPTY = Standing(1, votes=True), Standing(1, votes=False), St
 _THREE: Final = (_VOTER,) * 3
 _CHANGING: Final = ((_EMPTY,), _THREE)
 _ADDED: Final = topology.Cluster(0, (topology.Node(0, "", 0),), 1, 0, enrolled_by="addition")
+_HEIR: Final = topology.Cluster(1, tuple(topology.Node(id, "", 0) for id in (1, 2, 3)), 1, 1)
+_WITHOUT_FIRST: Final = topology.Topology((_HEIR,), 0, retired=(replace(_ADDED, retired_into=1),))
 
 
 class Phase(IntEnum):
@@ -75,7 +77,7 @@ class Scope(NamedTuple):
     losses: int = 1
     """How many times a node may lose its disk."""
     is_confirmed: bool = False
-    """Whether the search starts where the first command has confirmed its seal, which node 1 has missed."""
+    """Whether the search starts where the first command has confirmed its seal, which a voter has missed."""
     replaces: bool = False
     """Whether the first disk is lost with its host, which is replaced, and may return."""
     retires: bool = False
@@ -83,7 +85,8 @@ class Scope(NamedTuple):
     change: Literal["", "addition", "retirement"] = ""
     """What the second cluster has chosen for the first, but not yet stored. The first is one empty node.
 
-    To keep such a search small, a command starts only once the one before has confirmed its seal.
+    To keep such a search small, a command starts only once the one before has confirmed its seal. With a
+    retirement, it also waits for the losses, which may be a majority, but spare nodes that have begun anew.
     """
 
 
@@ -104,6 +107,7 @@ SCOPES: Final = {
     "retired-under-0.12": Scope((*_CHANGING, (_VOTER,)), ("old reset",), retires=True, change="addition"),
     "resets-while-adding": Scope(_CHANGING, ("reset", "reset"), losses=0, change="addition"),
     "resets-while-retiring": Scope(_CHANGING, ("reset", "reset"), losses=0, change="retirement"),
+    "retire-and-forget": Scope(_CHANGING, ("reset", "reset"), 2, True, change="retirement"),
     "two-inits": Scope(((_EMPTY,) * 3,), ("init", "init")),
 }
 
@@ -194,7 +198,7 @@ class SealSearch(BreadthFirstSearch[State]):
         )
         state = self._with_served(State(tuple(nodes), (Command(),) * count))
         while self._scope.is_confirmed and not state.commands[0].is_confirmed:
-            for me in range(1, len(standings)):
+            for me in sorted(set(range(len(standings))) - {1 if self._scope.change else 0}):
                 state = next(self._answers(state, me, 0))
             state = next(self._goes_on(state, 0))
         return state
@@ -218,6 +222,8 @@ class SealSearch(BreadthFirstSearch[State]):
                     add(me + 1, action, me, index, of=name)
             if (kind == "old reset" or self._scope.change) and not state.commands[index].is_confirmed:
                 break  # nobody can begin before this point, and an upgrade ends an old reset
+            if self._scope.change == "retirement" and state.losses < self._scope.losses:
+                break
         for me in range(len(state.nodes)):
             for act in (self._loses_its_disk, self._changes_host, self._tells_the_learner, self._votes_again):
                 add(me + 1, act, me)
@@ -261,7 +267,8 @@ class SealSearch(BreadthFirstSearch[State]):
         if not answers or not (has_quorums or self._without == "quorum"):
             return
         if command.phase == Phase.ASKING:
-            is_refused = kind != "old reset" and seals.left_out(ids, answers.values())
+            forgotten = is_first_omitted and seals.may_be_forgotten((0, 1), _WITHOUT_FIRST, answers)
+            is_refused = kind != "old reset" and (forgotten or seals.left_out(ids, answers.values()))
             if not (is_refused or (kind == "init" and any(own.incarnation for own in answers.values()))):
                 lives = ((0, 1),) if command.has_heard_of_life else ()
                 number = seals.next_number(answers.values(), above=2 if kind == "restore" else 0)
@@ -383,7 +390,10 @@ class SealSearch(BreadthFirstSearch[State]):
         if state.losses == self._scope.losses or node.other_hosts:
             return
         others = [state.nodes[other] for other in self._members[node.cluster] if other != me]
-        if not others or any(_is_wiped(each) for each in state.nodes):
+        is_allowed = not any(_is_wiped(each) for each in state.nodes)
+        if self._scope.change == "retirement":
+            is_allowed = node.host.own.incarnation == 1 and node.host.own.votes
+        if not (others and is_allowed):
             return
         own, is_replaced = node.host.own, self._scope.replaces and not state.losses
         # It may rejoin the first incarnation at any time, and loses nothing by doing that at once.
@@ -468,7 +478,7 @@ class SealSearch(BreadthFirstSearch[State]):
             if command.phase == Phase.DONE and command.choice != state.commands[int(command.seal.id)].chosen:
                 raise ViolationError("both values are chosen")
         for first, second in combinations(state.commands, 2):
-            if first.seal.number == second.seal.number and first.begun_in & second.begun_in:
+            if first.seal.number == second.seal.number and first.begun_in and second.begun_in:
                 raise ViolationError(f"two commands begin incarnation {first.seal.number}")
         if any(each.has_begun_again for each in state.nodes):
             raise ViolationError("a node begins an incarnation again, without its votes")
@@ -481,7 +491,8 @@ class SealSearch(BreadthFirstSearch[State]):
             )
             if is_doubled and len(unaware) >= majority(len(members)):
                 raise ViolationError("a replaced host has a majority, although its replacement votes")
-        is_healthy = self._scope.change or all(own.votes for own in chain(*self._scope.clusters))
+        is_healthy = all(own.votes for own in chain(*self._scope.clusters))
+        is_healthy |= bool(self._scope.change) and state.losses < 2
         is_checked = is_healthy and self._without in ("", "gossip") and not any(h.is_replaced for h in hosts)
         # If a lost node of release 0.12 is heard while its seal is being withdrawn, the command is repeated.
         barred = {vote.id for h in hosts for vote in h.own.seal_votes if vote.is_final or vote.is_withdrawn}

@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from consensus.protocol import seals
-from consensus.protocol.seals import next_number, proposal, role_in, with_vote
+from consensus.protocol.seals import may_be_forgotten, next_number, proposal, role_in, with_vote
 from consensus.simulation.breadth_first import Step
 from consensus.simulation.seal_search import SAFEGUARDS, SCOPES, Scope, SealSearch
 from consensus.simulation.small_world import ViolationError
@@ -130,6 +130,10 @@ def no_cluster_is_left_out(clusters, standings):
     return []
 
 
+def a_retirement_is_believed(named, bank, standings):
+    return may_be_forgotten(set(named) - {each.id for each in bank.retired}, bank, standings)
+
+
 RULES = [
     ("role_in", a_latecomer_is_a_learner, "lost-disks", STOPPED),
     ("role_in", every_node_begins_as_a_voter, "reset-of-five", "again, without its votes"),
@@ -151,6 +155,7 @@ RULES = [
     ("later_clusters", no_later_cluster_withdraws, "retired-under-0.12", STOPPED),
     ("left_out", no_cluster_is_left_out, "resets-while-adding", STOPPED),
     ("left_out", no_cluster_is_left_out, "resets-while-retiring", STOPPED),
+    ("may_be_forgotten", a_retirement_is_believed, "retire-and-forget", "two commands begin"),
 ]
 
 

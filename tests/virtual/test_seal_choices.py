@@ -5,10 +5,12 @@ import json
 import logging
 from contextlib import ExitStack, suppress
 from dataclasses import replace
+from functools import cache
 from unittest import mock
 
 import msgspec
 import pytest
+from django.test import override_settings
 
 from consensus.backups import restoring
 from consensus.cli.replace import with_node_replaced
@@ -18,6 +20,7 @@ from consensus.client.operations import formation
 from consensus.client.sealing import UnconfirmedError
 from consensus.core.step_io import Retire
 from consensus.node.runtime import Node
+from consensus.protocol import topology_file
 from consensus.protocol.topology_hosts import with_new_cluster
 from tests.virtual.bank import on_virtual_bank, until
 from tests.virtual.test_export import kill
@@ -300,7 +303,31 @@ async def test_a_restore_leaves_no_added_cluster_behind_that_an_earlier_one_may_
     assert len(incarnations(bank)) == 1 and await balances(bank) == SAVED
 
 
-@pytest.mark.parametrize("command", [reset, restore])
+async def reset_from_a_new_site(bank):
+    """Only the site's connections and its action log are stand-ins."""
+    from bankweb.orchestration import actions
+    from bankweb.orchestration import bank as site
+    from bankweb.rest.problems import Problem
+
+    async def call(node, name, deadline_s, **arguments):
+        return await admin.call(node, name, timeout_s=deadline_s, **arguments)
+
+    async with bank.admin() as admin:
+        wires = mock.MagicMock(call=call, ask=admin.ask_one, incarnation=1, connected=lambda: bank.nodes)
+        with (
+            override_settings(BANK_SECRET=bank.secret),
+            mock.patch.object(topology_file, "load", return_value=bank.topology),
+            mock.patch.object(site, "_bank", cache(site._bank.__wrapped__)),
+            mock.patch.multiple(actions, connections=lambda: wires, run_logged=lambda *given: given[3]()),
+        ):
+            await site.look_up(mock.Mock(excludes=lambda _: False))
+            try:
+                await actions._claim_and_reset("admin", "", None)
+            except Problem as problem:
+                raise OperatorError(problem.detail) from None
+
+
+@pytest.mark.parametrize("command", [reset, restore, reset_from_a_new_site])
 @on_virtual_bank(replace(THREE, init=True))
 async def test_no_cluster_is_left_behind_whose_addition_was_lost_with_a_majority(bank, command):
     await asyncio.sleep(0.5)
@@ -320,11 +347,13 @@ async def test_no_cluster_is_left_behind_whose_addition_was_lost_with_a_majority
     bank.start(4)
     await asyncio.sleep(3)
     await command(bank)
+    await bank.healthy()
     assert incarnations(bank) == {2} and await pays(bank) and await has_kept_the_payment(bank)
 
 
+@pytest.mark.parametrize("lost", [[], [5, 6]], ids=str)
 @on_virtual_bank(SIX)
-async def test_a_reset_leaves_no_retired_cluster_behind_that_an_earlier_one_may_have_begun(bank):
+async def test_a_reset_leaves_no_retired_cluster_behind_that_an_earlier_one_may_have_begun(bank, lost):
     """Only node 4 stores the retirement. The first reset does not hear of it, and only cluster 1 begins."""
 
     async def stop_the_heir():
@@ -341,6 +370,8 @@ async def test_a_reset_leaves_no_retired_cluster_behind_that_an_earlier_one_may_
         bank.kill(4)
         with losing("begin", [5, 6], stop_the_heir), pytest.raises(UnconfirmedError):
             await reset(bank)
+    for node in lost:
+        bank.wipe(node)
     kill(bank, 1, 2, 3), bank.start(4), bank.start(5), bank.start(6)
     await asyncio.sleep(2)
     with suppress(OperatorError):
@@ -350,7 +381,10 @@ async def test_a_reset_leaves_no_retired_cluster_behind_that_an_earlier_one_may_
     assert await pays(bank)
     bank.start(4), bank.start(5), bank.start(6)
     await asyncio.sleep(3)
+    assert len({node.folder.begun_by for node in bank.nodes.values()} - {""}) == 1, "two incarnations serve"
     assert await has_kept_the_payment(bank), "a cluster has served an incarnation that the bank had left"
+    await reset(bank)
+    await bank.healthy()
 
 
 @on_virtual_bank(replace(THREE, init=True))
