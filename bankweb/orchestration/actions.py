@@ -235,8 +235,10 @@ async def reset(actor: str, scenario: str = "", forget_keys: ForgetKeys | None =
 async def _claim_and_reset(actor: str, scenario: str, forget_keys: ForgetKeys | None) -> str:
     await _revive_processes()
     async with _sealing() as sealing:
-        with suppress(TopologyError):  # read anew, since `retire` may have edited it
-            sealing.named.update(load_file().cluster_by_id)
+        try:  # read anew, since `retire` may have edited it
+            sealing.named.update((await asyncio.to_thread(load_file)).cluster_by_id)
+        except TopologyError as error:
+            raise Problem("conflict", f"nothing was changed: topology {error}") from None
         answers = await sealing.ask()
         incarnation = next_number(answers.values(), above=connections().incarnation)
 

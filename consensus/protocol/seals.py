@@ -130,10 +130,17 @@ def left_out(clusters: Collection[ClusterId], standings: Collection[Standing]) -
 def may_be_forgotten(
     named: Collection[ClusterId], bank: Topology, standings: Mapping[NodeId, Standing]
 ) -> list[ClusterId]:
-    """Those ``named`` clusters that are unlisted or retired, if the registrar has lost most of its disks."""
-    members = bank.registrar.members
-    is_sure = sum(standings[node].votes for node in members if node in standings) >= majority(len(members))
-    return [] if is_sure else sorted(set(named) - bank.cluster_by_id.keys())
+    """Those ``named`` clusters that are unlisted or retired only by the word of a cluster without a majority.
+
+    The registrar knows which clusters were added, and an heir knows which have retired into it.
+    """
+
+    def is_sure(id: ClusterId) -> bool:
+        heir = bank.cluster_by_id.get(bank.heir_of(id)) if id in bank.listed_by_id else None
+        members = (heir or bank.registrar).members
+        return sum(standings[node].votes for node in members if node in standings) >= majority(len(members))
+
+    return sorted(id for id in named if id not in bank.cluster_by_id and not is_sure(id))
 
 
 def next_number(standings: Collection[Standing], above: int = 0) -> int:

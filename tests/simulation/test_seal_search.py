@@ -5,7 +5,9 @@ from msgspec.structs import replace
 
 from consensus.protocol import seals
 from consensus.protocol.seals import may_be_forgotten, next_number, proposal, role_in, with_vote
+from consensus.protocol.topology import Topology
 from consensus.simulation.breadth_first import Step
+from consensus.simulation.config import topology_of
 from consensus.simulation.seal_search import SAFEGUARDS, SCOPES, Scope, SealSearch
 from consensus.simulation.small_world import ViolationError
 
@@ -243,3 +245,11 @@ def test_a_cluster_that_a_reset_has_begun_does_not_count_as_later(monkeypatch):
     steps += [*turns({"unseal 3": [1, 0] * 2}), (3, "learns the choice (old reset 2)")]
     with pytest.raises(ViolationError, match=WITHDRAWN):
         walk(SealSearch("three"), steps)
+
+
+@pytest.mark.parametrize(("lost", "doubted"), [(0, []), (1, [4]), (3, [2])])
+def test_the_registrar_vouches_for_additions_and_an_heir_for_retirements(lost, doubted):
+    first, second, third = topology_of(1, 10, 100, clusters=3).clusters
+    bank = Topology((first, third), 100, retired=(replace(second, retired_into=3),))
+    standings = {node: seals.Standing(1, votes=node != lost) for node in bank.nodes}
+    assert may_be_forgotten([1, 2, 3, 4], bank, standings) == doubted
