@@ -132,15 +132,13 @@ def may_be_forgotten(
 ) -> list[ClusterId]:
     """Those ``named`` clusters that are unlisted or retired only by the word of a cluster without a majority.
 
-    The registrar knows which clusters were added, and an heir knows which have retired into it.
+    An heir knows which clusters have retired into it. Any cluster may have forgotten an addition, since it
+    may also have forgotten that it had become the registrar.
     """
-
-    def is_sure(id: ClusterId) -> bool:
-        heir = bank.cluster_by_id.get(bank.heir_of(id)) if id in bank.listed_by_id else None
-        members = (heir or bank.registrar).members
-        return sum(standings[node].votes for node in members if node in standings) >= majority(len(members))
-
-    return sorted(id for id in named if id not in bank.cluster_by_id and not is_sure(id))
+    voters = {node for node, own in standings.items() if own.votes}
+    unsure = {c.id for c in bank.clusters if len(voters.intersection(c.members)) < majority(len(c.members))}
+    others = sorted(set(named) - bank.cluster_by_id.keys())
+    return [id for id in others if (bank.heir_of(id) in unsure if id in bank.listed_by_id else unsure)]
 
 
 def next_number(standings: Collection[Standing], above: int = 0) -> int:

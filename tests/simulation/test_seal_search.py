@@ -247,8 +247,8 @@ def test_a_cluster_that_a_reset_has_begun_does_not_count_as_later(monkeypatch):
         walk(SealSearch("three"), steps)
 
 
-@pytest.mark.parametrize(("lost", "doubted"), [(0, []), (1, [4]), (3, [2])])
-def test_the_registrar_vouches_for_additions_and_an_heir_for_retirements(lost, doubted):
+@pytest.mark.parametrize(("lost", "doubted"), [(0, []), (1, [4]), (3, [2, 4])])
+def test_every_cluster_vouches_for_additions_and_an_heir_for_retirements(lost, doubted):
     first, second, third = topology_of(1, 10, 100, clusters=3).clusters
     bank = Topology((first, third), 100, retired=(replace(second, retired_into=3),))
     standings = {node: seals.Standing(1, votes=node != lost) for node in bank.nodes}

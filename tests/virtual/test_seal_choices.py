@@ -24,7 +24,7 @@ from consensus.protocol import topology_file
 from consensus.protocol.topology_hosts import with_new_cluster
 from tests.virtual.bank import on_virtual_bank, until
 from tests.virtual.test_export import kill
-from tests.virtual.test_heirs import add_cluster, drain, switch_off
+from tests.virtual.test_heirs import add_cluster, drain, retire, switch_off
 from tests.virtual.test_history_backups import named
 from tests.virtual.test_restores import INITIAL, SAVED, THREE, balances, lose_disk, restore, save
 from tests.virtual.test_seals import SIX, has_kept_the_payment, leave_seals, losing, part, pays, reset, unseal
@@ -349,6 +349,34 @@ async def test_no_cluster_is_left_behind_whose_addition_was_lost_with_a_majority
     await command(bank)
     await bank.healthy()
     assert incarnations(bank) == {2} and await pays(bank) and await has_kept_the_payment(bank)
+
+
+@on_virtual_bank(SIX)
+async def test_no_cluster_is_left_behind_that_a_forgotten_heir_of_the_registrar_has_added(bank):
+    """Cluster 1 stops before it stores its retirement, so it still takes itself for the registrar."""
+    await named(bank)
+    await save(bank)
+    bank.kill(6)
+    with ExitStack() as stack, mock.patch.object(bank, "healthy", bank.caught_up):
+        for node in (1, 2, 3):
+            stack.enter_context(mock.patch.object(bank.nodes[node], "_store_list"))
+        await retire(bank, 1, 2)
+        kill(bank, 1, 2, 3)
+        bank.topology = msgspec.structs.replace(bank.topology, init=True)
+        await add_cluster(bank)
+    await drain(bank, 2, 3)
+    bank.kill(7)
+    await lose_disk(bank, 4, 5)
+    present, bank.topology = bank.topology, bank.setup.topology()
+    bank.start(1), bank.start(2), bank.start(3), bank.start(6)
+    bank.topology = present
+    await asyncio.sleep(3)
+    with pytest.raises(restoring.BackupError, match=r"nothing was changed: cluster 3"):
+        await restore(bank)
+    bank.start(7)
+    await asyncio.sleep(3)
+    await restore(bank)
+    assert {bank.nodes[node].incarnation for node in (4, 5, 6, 7)} == {2} and await balances(bank) == SAVED
 
 
 @pytest.mark.parametrize("lost", [[], [5, 6]], ids=str)
