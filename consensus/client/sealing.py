@@ -58,7 +58,7 @@ class UnconfirmedError(OperatorError):
 
 
 class GivenIds(msgspec.Struct, frozen=True):
-    """The highest account id that a node had applied at ``slot``, and the openings in its log after that."""
+    """The highest account id that a node knows, and the openings in its log after the applied ``slot``."""
 
     last_account: AccountId = 0
     slot: Slot = 0

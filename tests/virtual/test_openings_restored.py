@@ -11,6 +11,7 @@ from consensus.backups import backup, backup_file, backup_history, restoring
 from consensus.backups.backup_file import BackupError
 from consensus.client.bulks import bulk_call
 from consensus.client.errors import UnknownAccountError
+from consensus.client.operations import retirement
 from consensus.redistribution import retiring
 from consensus.supervisor.audit import audit
 from tests.virtual.bank import Setup, on_virtual_bank, until
@@ -154,6 +155,29 @@ async def test_openings_that_different_followers_have_accepted_are_all_kept(bank
     bank.network.cut([2, 3], [2, 3], 15)  # a new leader would put the two logs together
     await restore(bank)
     assert await opened(bank) == range(33, 34)
+
+
+@pytest.mark.long
+@on_virtual_bank(Setup(clusters=2, nodes=3, accounts=N))
+async def test_the_ids_of_a_retired_opener_are_kept_although_its_heir_has_only_logged_them(bank):
+    await save(bank)
+    assert await opened(bank) == range(31, 32)
+    bank.kill(2)
+    await move(bank, [1], 1, 2)
+    with mock.patch.object(type(bank.nodes[1].replica.catchup), "fetch_up_to"):
+        bank.start(2)
+        await bank.healthy()
+        bank.kill(3)
+        async with bank.admin() as admin:
+            with mock.patch.object(retirement, "until_needless"):
+                await retiring.retire(admin, 2, 1, lambda text: None)
+        bank.kill(1)
+    bank.network.cut([2, 3], [2, 3], 15)  # a new leader would put the two logs together
+    bank.start(3)
+    await asyncio.sleep(1)
+    assert {bank.nodes[node].replica.machine.state.accounts_total for node in (2, 3)} == {N}
+    await restore(bank)
+    assert await opened(bank) == range(32, 33)
 
 
 @on_virtual_bank(SINGLES)

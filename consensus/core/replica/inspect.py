@@ -100,18 +100,19 @@ def _births(state: BankState) -> dict[str, Any]:
 def given_ids(replica: Replica) -> dict[str, Any]:
     """Which account ids this cluster may have given out.
 
-    ``last_account`` is the highest id in the applied state. ``ahead`` lists the openings that are in this
-    node's log but not applied yet, since a leader may already have confirmed them to a client.
+    ``last_account`` is the highest id in the applied state or in a logged migration, whose source may have
+    retired. ``ahead`` lists the openings that are logged but not applied yet, since a leader may already have
+    confirmed them to a client.
     """
     log, state = replica.acceptor.log, replica.machine.state
-    ahead = [
-        [slot, str(TxId(entry.session, entry.number)), entry.count]
-        for slot in range(state.slot + 1, log.last + 1)
-        if (logged := log.get(slot))
-        for entry in decode_batch(logged.value).entries
-        if isinstance(entry, entries.OpenAccounts)
-    ]
-    return {"last_account": state.accounts_total, "slot": state.slot, "ahead": ahead}
+    last, ahead = state.accounts_total, []
+    for slot in range(state.slot + 1, log.last + 1):
+        for entry in decode_batch(logged.value).entries if (logged := log.get(slot)) else ():
+            if isinstance(entry, entries.OpenAccounts):
+                ahead.append([slot, str(TxId(entry.session, entry.number)), entry.count])
+            elif isinstance(entry, entries.MoveInstallBirths) and entry.births:
+                last = max(last, entry.births[-1].last)
+    return {"last_account": last, "slot": state.slot, "ahead": ahead}
 
 
 def accounts(
