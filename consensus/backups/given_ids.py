@@ -27,19 +27,19 @@ def keep(topology: Topology, answers: Answers, contents: Contents, report: Repor
         _add(contents.states, last)
         further = f"accounts {saved + 1} to {last}" if last > saved + 1 else f"account {last}"
         report(f"The bank has opened {further}, which the backup lacks. Each stays, with the balance 0.")
-    if not _has_seen_all(topology, answers, contents):
+
+
+def confirm(topology: Topology, holders: Answers, contents: Contents, report: Report) -> None:
+    """Check the ids again with the sealed quorums, since a node that was cut off has ended its pause."""
+    if _last_given(topology, holders) > (last := contents.last_account):
+        raise ChangedMeanwhileError(
+            "nothing was changed, since accounts were just opened; repeat the command"
+        )
+    if not _has_seen_all(topology, holders, contents):
         report(
             "Since the backup, the bank was reset, restored or rebuilt, so it may have forgotten ids after "
             f"{last}. The ids from {last + 1} on will be given anew. If your programs have stored any of "
             "them, open accounts up to the highest before they resume."
-        )
-
-
-def require_no_further(topology: Topology, holders: Answers, contents: Contents) -> None:
-    """Check the ids again with the sealed quorums, since a node that was cut off has ended its pause."""
-    if _last_given(topology, holders) > contents.last_account:
-        raise ChangedMeanwhileError(
-            "nothing was changed, since accounts were just opened; repeat the command"
         )
 
 

@@ -232,7 +232,7 @@ def _with_adopted(command: sealing.Sealing, contents: Contents, report: Report) 
     def require_same_bank(holders: sealing.Answers) -> None:
         if command.topology.cluster_by_id.keys() != before.cluster_by_id.keys():
             raise ChangedMeanwhileError("nothing was changed, since a cluster just came or went; try again")
-        given_ids.require_no_further(before, holders, contents)
+        given_ids.confirm(before, holders, contents, report)
 
     command.when_sealed = require_same_bank
     return after

@@ -278,3 +278,34 @@ async def test_a_repeated_restore_does_not_believe_only_a_node_that_lacks_the_fi
         await restore(bank)
     await asyncio.sleep(20)
     assert await opened(bank) == range(32, 33)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("cause", ["lost disks", "reset"])
+@on_virtual_bank(Setup(clusters=1, nodes=3, accounts=N))
+async def test_a_restore_warns_if_the_bank_forgets_an_id_while_it_runs(bank, cause):
+    async def open_and_forget():
+        bank.kill(3)
+        if cause == "reset":
+            bank.start(3)
+        assert await opened(bank) == range(31, 32)
+        if cause == "reset":
+            async with bank.admin() as admin:
+                await admin.reset()
+            return
+        for node in (1, 2):
+            bank.kill(node)
+            bank.wipe(node)
+        for node in (1, 2, 3):
+            bank.start(node)
+
+    async def after_a_break():
+        bank.network.reset("operator")  # that ends the claim, and the pause of openings
+        await asyncio.sleep(0.5)
+        await bank.process("other").spawn(open_and_forget())
+        await asyncio.sleep(2)
+
+    await save(bank)
+    said = await bank.process("operator").spawn(restore(bank, books=before_upload(after_a_break)))
+    assert await opened(bank) == range(31, 32)
+    assert "The ids from 31 on will be given anew" in said
