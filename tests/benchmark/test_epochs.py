@@ -266,6 +266,7 @@ import os
 Options = dict
 def part_graph(count, *, xadj, adjncy, vweights, eweights, recursive, options):
     os.write(1, b"a warning of the C library\\n")
+    assert {type(number) for number in (*xadj, *adjncy, *vweights, *eweights)} == {int}
     return 0, [vertex % count for vertex in range(len(xadj) - 1)]
 """
 

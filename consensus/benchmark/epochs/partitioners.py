@@ -132,6 +132,7 @@ def _metis(traffic: Traffic) -> Sequence[int]:
         np.arange(size)
     )
     starts = np.searchsorted(graph.tails, np.arange(size + 1)).tolist()
+    weights = graph.weights.astype(np.int64).tolist()  # METIS takes only integers
     slack_thousandths = max(1, round(1_000 * traffic.slack))
     with tempfile.TemporaryDirectory(prefix="paxos-bank-placement-") as folder:
         path, answer = Path(folder, "traffic.graph"), Path(folder, f"traffic.graph.part.{traffic.clusters}")
@@ -139,7 +140,7 @@ def _metis(traffic: Traffic) -> Sequence[int]:
             request = {
                 "starts": starts,
                 "heads": graph.heads.tolist(),
-                "weights": graph.weights.tolist(),
+                "weights": weights,
                 "loads": traffic.loads,
                 "clusters": traffic.clusters,
                 "seed": traffic.seed,
@@ -148,7 +149,7 @@ def _metis(traffic: Traffic) -> Sequence[int]:
             path.write_bytes(msgspec.json.encode(request))
             _output_of([sys.executable, "-P", call_pymetis.__file__, path, answer], "pymetis")
         else:
-            edges = [f"{head + 1} {weight}" for head, weight in zip(graph.heads, graph.weights, strict=True)]
+            edges = [f"{head + 1} {weight}" for head, weight in zip(graph.heads, weights, strict=True)]
             lines = (
                 f"{load} {' '.join(edges[starts[v] : starts[v + 1]])}" for v, load in enumerate(traffic.loads)
             )
