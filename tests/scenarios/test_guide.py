@@ -5,6 +5,7 @@ Each line of input runs one step. Once the input is closed, the remaining steps 
 
 import asyncio
 import os
+import threading
 from collections.abc import Iterator
 
 import pytest
@@ -20,7 +21,10 @@ CHOICES = [Choice("n2", "n2"), Choice("none", "no node")]
 def pipe() -> Iterator[tuple[int, int]]:
     """The read end and the write end of a pipe. Each test must close the write end itself."""
     read_fd, write_fd = os.pipe()
+    earlier_threads = set(threading.enumerate())
     yield read_fd, write_fd
+    for reader in set(threading.enumerate()) - earlier_threads:
+        reader.join(5)  # or it would read from the next test's pipe, which gets the same number
     os.close(read_fd)
 
 
