@@ -133,10 +133,16 @@ def may_be_forgotten(
     """Those ``named`` clusters that are unlisted or retired only by the word of a cluster without a majority.
 
     An heir knows which clusters have retired into it. Any cluster may have forgotten an addition, since it
-    may also have forgotten that it had become the registrar.
+    may also have forgotten that it had become the registrar. A node that still holds the seal of its own
+    addition has never begun, and so has forgotten nothing.
     """
-    voters = {node for node, own in standings.items() if own.votes}
-    unsure = {c.id for c in bank.clusters if len(voters.intersection(c.members)) < majority(len(c.members))}
+
+    def is_sure(cluster: Cluster) -> bool:
+        answers = (standings[node] for node in cluster.members if node in standings)
+        intact = [own for own in answers if own.votes or own.seal(cluster.enrolled_by)]
+        return len(intact) >= majority(len(cluster.members))
+
+    unsure = {cluster.id for cluster in bank.clusters if not is_sure(cluster)}
     others = sorted(set(named) - bank.cluster_by_id.keys())
     return [id for id in others if (bank.heir_of(id) in unsure if id in bank.listed_by_id else unsure)]
 
