@@ -320,8 +320,10 @@ class SealsLeftBehind(Listener):
             try:
                 async with _sealing() as sealing:  # refused while the command that has sealed them runs
                     for seal, choice, obstacle in await sealing.unseal():
-                        outcome = OUTCOMES[choice] if choice and not obstacle else f"It stays: {obstacle}"
-                        _log.warning("%s had left a seal. %s", seal.title, outcome)
+                        if choice:
+                            _log.warning("%s had left a seal. %s", seal.title, OUTCOMES[choice])
+                        if obstacle:
+                            _log.warning("%s has left a seal on some nodes: %s", seal.title, obstacle)
             except Problem as problem:
                 _log.info("the nodes stay sealed for now: %s", problem)
             pause_s = min(2 * pause_s, SETTLE_PAUSE_MAX_S)
